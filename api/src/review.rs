@@ -54,21 +54,24 @@ pub fn last_login(holder: &AccessHolder) -> String {
     holder.last_login_at.map(|at| Timestamp { nanos: 0, ..at }.to_string()).unwrap_or_default()
 }
 
-/// A line for each Service of each grant, or a single one if there is none.
-pub fn csv(holder: &AccessHolder) -> String {
+/// A line for each Service of each grant, or a single one if there is none. Together they can be far larger than the holder.
+pub fn csv(holder: &AccessHolder) -> impl Iterator<Item = String> {
     let AccessHolder { name, r#type, display_name, email, groups, providers, standing, grants, .. } = holder;
     let (groups, providers) = (groups.join(" "), providers.join(" "));
-    let keys = holder.keys.iter().map(key).collect::<Vec<_>>().join(", ");
-    let facts = [r#type, display_name, email, &groups, &providers, standing, &last_login(holder), &keys];
-    let (who, facts) = (field(name), facts.map(|text| field(text)).join(","));
-    let mut lines = if grants.is_empty() { format!("{who},,none,,,,{facts}\n") } else { String::new() };
-    for AccessGrant { services, through, rule, condition } in grants {
+    let facts =
+        [r#type, display_name, email, &groups, &providers, standing, &last_login(holder)].map(|text| field(text));
+    let (facts, all_keys) = (facts.join(","), holder.keys.iter().map(key).collect::<Vec<_>>().join(", "));
+    let none = grants.is_empty().then(|| format!("{},,none,,,,{facts},{}\n", field(name), field(&all_keys)));
+    let lines = grants.iter().flat_map(move |AccessGrant { services, through, rule, condition }| {
         let access = if condition.is_empty() { "always" } else { "if" };
-        let rest = format!(",{access},{},{},{},{facts}\n", field(condition), field(through), field(rule));
+        let own_key =
+            through.strip_prefix("key ").and_then(|name| holder.keys.iter().find(|key| key.name == name)).map(key);
+        let (who, keys) = (field(name), field(own_key.as_ref().unwrap_or(&all_keys)));
+        let rest = format!(",{access},{},{},{},{facts},{keys}\n", field(condition), field(through), field(rule));
         // A Service's name needs no escaping.
-        services.iter().for_each(|full| lines.extend([who.as_str(), ",", service(full), rest.as_str()]));
-    }
-    lines
+        services.iter().map(move |full| [who.as_str(), ",", service(full), rest.as_str()].concat())
+    });
+    lines.chain(none)
 }
 
 /// Who would gain or lose what.

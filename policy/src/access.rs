@@ -376,7 +376,10 @@ impl<'a> Input<'a> {
             Access::OpenApi(field) => Val::Own(self.request()?.openapi(*field)?),
             Access::Subject(which, path) => {
                 let subject = self.subject(*which).ok_or(EvalError::Missing)?;
-                Val::Ref(descend(self.ctx.value_of(subject), path, budget)?)
+                Val::Ref(
+                    descend(self.ctx.value_of(subject), path, budget)
+                        .map_err(|error| self.or_withheld(error, access, &[""; 0]))?,
+                )
             }
             Access::Attrs(path) => Val::Ref(descend(self.attrs.ok_or(EvalError::Missing)?, path, budget)?),
             Access::Whole(node) => Val::Own(self.whole(*node, budget)?),

@@ -220,6 +220,12 @@ impl<'a, 'b> Interpreter<'a, 'b> {
         let operand = self.eval(&has.operand)?;
         match operand.view() {
             View::Map(map) => match (map.get(&has.name), &has.unset) {
+                (None, _) if let Expr::Access(access) = &has.operand => {
+                    match self.input.or_withheld(EvalError::Missing, access, &[&*has.name]) {
+                        EvalError::Missing => Ok(false),
+                        withheld => Err(withheld),
+                    }
+                }
                 (None, _) => Ok(false),
                 (Some(_), None) => Ok(true),
                 (Some(value), Some(unset)) => Ok(!equal(value.view(), unset.view(), self.budget)?),

@@ -269,7 +269,7 @@ async fn dispatch(
     let is_relayed = |message: &Message| {
         message.kind == Kind::Request && message.method != Method::Listen && !is_answered_here(&client, message)
     };
-    // A relay consumes it later, once it has reached its server.
+    // A relay consumes it later, once it has its session and its credential.
     if exchange.request.approvals.is_some() && !message.as_ref().is_some_and(is_relayed) {
         crate::decision::approval::consume(exchange).await?;
     }

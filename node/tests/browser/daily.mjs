@@ -215,6 +215,7 @@ await step("the other pages are accessible", async () => {
     ["/console/spending?by=user", "olga"],
     ["/console/budgets", "daily-budget"],
     ["/console/team?name=shop", "orders.shop"],
+    ["/console/access", "orders.shop"],
     ["/console/resources", "tools"],
     ["/console/notifications", "alerts.shop"],
     ["/services/ai", "/v1"],

@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "",
     "/services",
     "/traffic",
@@ -38,6 +38,7 @@ const PAGES: [&str; 12] = [
     "/spending",
     "/people",
     "/teams",
+    "/access",
     "/notifications",
     "/resources",
     "/cluster",

@@ -169,7 +169,7 @@ async fn print(
                     text += if is_empty { "\n" } else { ",\n" };
                     text += &output::plain_json(&serde_json::to_string(&manifest::message_to_json(holder))?);
                 }
-                Format::Csv => text += &review::csv(holder),
+                Format::Csv => text.extend(review::csv(holder)),
             }
             is_empty = false;
         }

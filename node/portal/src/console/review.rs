@@ -124,9 +124,8 @@ pub async fn download(console: &Console) -> Outcome {
     loop {
         let ListAccessResponse { holders, next_page_token } = console.call(LIST_ACCESS, request.clone()).await?;
         let writing = tokio::task::spawn_blocking(move || {
-            holders
-                .iter()
-                .try_fold(text, |text, holder| Some(text + &review::csv(holder)).filter(|it| it.len() <= CSV_BYTES_MAX))
+            let mut lines = holders.iter().flat_map(review::csv);
+            lines.try_fold(text, |text, line| Some(text + &line).filter(|text| text.len() <= CSV_BYTES_MAX))
         });
         let too_large = "the review is larger than 32 MiB: filter it, or run `octeliumctl auth review -o csv`";
         let written = writing.await.map_err(|_| Failure::new(Code::Unavailable, "the node stops"))?;

@@ -335,6 +335,14 @@ impl Client {
         self.request.trace.parent_for(self.request.timeline.next_span())
     }
 
+    /// Comes right before the caller's request has any effect.
+    pub async fn consume_approval(&self) -> Result<(), Rejection> {
+        match &self.request.approvals {
+            Some(required) => Box::pin(required.consume()).await,
+            None => Ok(()),
+        }
+    }
+
     /// Sends a request, and waits for the head of its response.
     ///
     /// # Errors
@@ -372,6 +380,9 @@ impl Client {
                 forwarder.prepare(&mut exchange, &self.route, config, &self.routes, reads.upstream).await?;
             if is_named {
                 prepared.headers().append_valid(headers::CALLER.as_bytes(), self.name_at(server).as_bytes());
+            }
+            if outgoing.is_callers {
+                self.consume_approval().await?;
             }
             let mut response = match forwarder.deliver(&mut exchange, &self.route, &self.routes, prepared).await {
                 Err(error)

@@ -85,7 +85,7 @@ impl Relay<'_> {
     async fn run(&self) -> Result<Done, Rejection> {
         let Self { client, server, request, .. } = *self;
         if let Some(state) = suspend::state_in(client, request).filter(|state| state.server.id == server.id) {
-            self.consume_approval().await?;
+            client.consume_approval().await?;
             return Box::pin(suspend::resume(client, request, state)).await;
         }
         let link = client.link(server).await?;
@@ -96,7 +96,6 @@ impl Relay<'_> {
         {
             return Err(unknown_method(request));
         }
-        self.consume_approval().await?;
         if self.may_suspend(&link) {
             let owned = (client.clone(), server.clone(), request.clone(), self.target.clone());
             let job = Box::pin(async move {
@@ -109,6 +108,7 @@ impl Relay<'_> {
             return self.rounds(link).await;
         }
         if is_translated && matches!(request.method, Method::Subscribe | Method::Unsubscribe) {
+            client.consume_approval().await?;
             return Box::pin(listen::subscribe(client, server, request, &self.target.name)).await;
         }
         // A server without sessions takes the end of the request for its cancellation.
@@ -116,13 +116,6 @@ impl Relay<'_> {
         match select(Box::pin(self.rounds(link)), pin!(cancellations.next())).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right(_) => Ok(Done::empty(StatusCode::OK)),
-        }
-    }
-
-    async fn consume_approval(&self) -> Result<(), Rejection> {
-        match &self.client.request.approvals {
-            Some(required) => Box::pin(required.consume()).await,
-            None => Ok(()),
         }
     }
 

@@ -28,6 +28,11 @@ use super::{
     words::{Words, Writer},
 };
 
+/// The most that one holder's grants take, and all distinct words. More ends a review as its deadline does.
+const BYTES_MAX: usize = 64 << 20;
+/// About what a Service takes in a grant and in its message.
+const SERVICE_BYTES: usize = 96;
+
 pub struct Review<'a> {
     pub targets: Vec<Target>,
     /// Whether [`Reached::digest`] is wanted.
@@ -40,6 +45,7 @@ pub struct Review<'a> {
     /// By [`Reached::outlook`], and the reverse.
     words: Vec<Words>,
     numbers: HashMap<Words, usize>,
+    words_bytes: usize,
 }
 
 pub struct Target {
@@ -85,6 +91,7 @@ impl<'a> Review<'a> {
             api: routes.iter().position(|route| route.reference.name == API_SERVICE),
             words: Vec::new(),
             numbers: HashMap::new(),
+            words_bytes: 0,
         })
     }
 
@@ -132,11 +139,16 @@ impl<'a> Review<'a> {
         let whole = self.whole(user, targets);
         let query = Query { targets: &whole, policies: &user.policies, ..Query::default() };
         let reached = self.find(&caller, query)?;
-        let mut through_ways = Vec::new();
+        let (mut through_ways, mut bytes) = (Vec::new(), 0);
         for Way { through, policies, session, has_roles, is_root } in ways::of(self.compiled, self.selection, user) {
             let mut added = self.find(&caller, Query { added: &policies, is_root, ..query })?;
             added.retain(|it| self.adds_to(&reached, it) && (has_roles || Some(it.target) != self.api));
-            through_ways.extend(self.grouped(&through, session.as_deref(), added));
+            let added = self.grouped(&through, session.as_deref(), added);
+            bytes += added.iter().map(|grant| grant.words.bytes() + grant.reached.len() * SERVICE_BYTES).sum::<usize>();
+            if bytes > BYTES_MAX {
+                return Err(Late);
+            }
+            through_ways.extend(added);
         }
         let mut grants = self.grouped("", None, reached);
         grants.extend(self.in_teams("", user, &caller, targets)?);
@@ -160,8 +172,12 @@ impl<'a> Review<'a> {
             }
             open.retain(|target| reached.binary_search_by_key(target, |it| it.target).is_err());
             let through = group.map(|group| format!("Group {group}")).unwrap_or_default();
-            grants.extend(self.grouped(&through, None, reached));
-            grants.extend(self.in_teams(&through, &user, &caller, targets)?);
+            let of_teams = self.in_teams(&through, &user, &caller, targets)?;
+            let condition = provider.condition(self.selection, group);
+            for mut grant in self.grouped(&through, None, reached).into_iter().chain(of_teams) {
+                grant.words.require(&condition);
+                grants.push(grant);
+            }
         }
         // A rule may want several Groups, or one together with what only an existing User has.
         let Some(user) = providers::newcomer(self.compiled, &groups).filter(|_| !groups.is_empty()) else {
@@ -246,9 +262,12 @@ impl<'a> Review<'a> {
 
     fn find(&mut self, caller: &Caller, query: Query<'_>) -> Result<Vec<Reached>, Late> {
         let Self { reach, words, numbers, compiled, selection, with_digests, .. } = self;
-        reach.find(caller, Query { with_digests: *with_digests, ..query }, &mut |outlook: &Outlook<'_>| {
+        let known = words.len();
+        let found = reach.find(caller, Query { with_digests: *with_digests, ..query }, &mut |outlook: &Outlook<'_>| {
             number(words, numbers, Writer { outlook, state: &compiled.state, selection }.words())
-        })
+        });
+        self.words_bytes += self.words[known..].iter().map(Words::bytes).sum::<usize>();
+        if self.words_bytes > BYTES_MAX { Err(Late) } else { found }
     }
 
     /// Whether it may allow more than what is `known` does.
@@ -267,17 +286,15 @@ impl<'a> Review<'a> {
             groups.entry((one.outlook, entrance, needs_proof)).or_default().push(one);
         }
         let grants = groups.into_iter().map(|((outlook, entrance, needs_proof), reached)| {
-            let Words { rule, condition } = &self.words[outlook];
             let entrance = match entrance {
                 Entrance::Any => "",
                 Entrance::Client => "the Session is of type CLIENT",
                 Entrance::ClientOrTool => "the Session is of type CLIENT or calls it as an MCP tool",
                 Entrance::Tool => "it is called as an MCP tool",
             };
-            let proof = if needs_proof { "the log-in meets minAAL and maxAge" } else { "" };
-            let parts: Vec<_> =
-                [entrance, proof, condition.as_str()].into_iter().filter(|part| !part.is_empty()).collect();
-            let words = Words { rule: rule.clone(), condition: parts.join(", and ") };
+            let mut words = self.words[outlook].clone();
+            words.require(if needs_proof { "the log-in meets minAAL and maxAge" } else { "" });
+            words.require(entrance);
             Grant { through: through.to_owned(), words, reached, is_extra: false }
         });
         let mut grants: Vec<_> = grants.collect();

@@ -46,7 +46,9 @@ pub fn of(compiled: &Compiled, selection: &Selection, user: &UserEntry) -> Vec<W
                 let tokens = compiled.state.owned_by(Kind::Session, object.uid()).map(|stored| &stored.object);
                 let live =
                     tokens.filter(|token| has_same_policies(token, object)).filter_map(|token| live(compiled, token));
-                live.max_by_key(|session| session.principal.has_roles())
+                live.max_by_key(|session| {
+                    (gate::closed_beside_factors(session).is_none(), session.principal.has_roles())
+                })
             }
             Object::Session(_) => {
                 let made_by = object.owners().find_map(|uid| compiled.state.get(Kind::Credential, uid));

@@ -20,6 +20,18 @@ pub struct Words {
     pub condition: String,
 }
 
+impl Words {
+    pub fn bytes(&self) -> usize {
+        self.rule.len() + self.condition.len()
+    }
+
+    /// Puts another condition first, unless that is empty.
+    pub fn require(&mut self, condition: &str) {
+        let joint = if condition.is_empty() || self.condition.is_empty() { "" } else { ", and " };
+        self.condition = [condition, joint, &self.condition].concat();
+    }
+}
+
 pub struct Writer<'a> {
     pub outlook: &'a Outlook<'a>,
     pub state: &'a State,
