@@ -307,6 +307,12 @@ impl Target {
             return first;
         }
         let unknown = Unknown::new(self.parts.iter().copied().chain(["grpc"]).chain(of_caller).collect());
-        Outlook::of(policies, sifted, &Context { unknown: Some(&unknown), ..context })
+        // Policies for other packages, such as that of every Session's own calls, stay out of it.
+        let counts = |policy: &Policy| {
+            self.requests.iter().any(|it| !policy.sift(&Context { request: Some(it), ..context }).is_empty())
+        };
+        let (policies, sifted): (Vec<&Policy>, Vec<Sifted>) =
+            policies.iter().copied().zip(sifted.iter().copied()).filter(|(policy, _)| counts(policy)).unzip();
+        Outlook::of(&policies, &sifted, &Context { unknown: Some(&unknown), ..context })
     }
 }

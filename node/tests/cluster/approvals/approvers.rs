@@ -80,16 +80,15 @@ async fn whoever_has_made_a_teams_key_does_not_approve_its_requests() {
     assert_eq!(approve(&teams.ann, &id).await, Err(Code::PermissionDenied));
     assert_eq!(approve(&lea, &id).await, Ok(State::Approved));
 
-    // A Credential that is gone doesn't tell its maker, who could be any owner.
+    // A Session remembers the maker of a Credential that is gone.
     let spec = json!({ "type": "AUTH_TOKEN", "user": "bot.payments", "maxAuthentications": 1, "autoDelete": true });
     teams.ann.apply(&[resource("Credential", "once.payments", spec)]).await;
     let credential_token::Type::AuthenticationToken(token) = teams.ann.generate("once.payments").await else {
         panic!()
     };
     let id = ask(&api.try_log_in(&token.authentication_token, &[]).await.unwrap().access_token).await;
-    for owner in [&teams.ann, &lea] {
-        assert_eq!(approve(owner, &id).await, Err(Code::PermissionDenied));
-    }
+    assert_eq!(approve(&teams.ann, &id).await, Err(Code::PermissionDenied));
+    assert_eq!(approve(&lea, &id).await, Ok(State::Approved));
 
     // Owners can log in as the team's people, who so agree only for the team's own rules at its own Services.
     let own_person = only(&[asking("true", json!({}))]);

@@ -168,7 +168,10 @@ async fn usage_equals_the_access_logs_although_a_node_stops() {
         }
     });
     let (_, exit) = tokio::join!(join_all(callers), async {
-        gateway.openai.called(150).await;
+        // In steps, so that a busy machine only has to make progress.
+        for count in [50, 100, 150] {
+            gateway.openai.called(count).await;
+        }
         stopping.signal("TERM").await
     });
     assert_eq!(exit.code, Some(0), "{exit:?}");

@@ -300,9 +300,10 @@ async fn a_member_sees_what_her_team_pays_and_her_namesake_sees_none_of_it() {
         resource("Budget", "lab", json!({ "for": { "team": "lab" }, "every": "DAY", "total": 9, "perUser": 2 })),
         resource("Budget", "company", json!({ "every": "DAY", "total": 777 })),
     ];
-    gateway.apply(&[manifests(&provider, &upstream), more].concat()).await;
+    let documents = [manifests(&provider, &upstream), more].concat();
     provider.script().person = person("alice");
     for _ in 0..2 {
+        gateway.apply(&documents).await;
         let node = gateway.nodes[0].process();
         let alice = Browser::new(&[node.https], &node.ca_file());
         assert_eq!(alice.log_in(PORTAL).await.status, 200);

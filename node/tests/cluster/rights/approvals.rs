@@ -82,7 +82,7 @@ async fn a_repeat_is_decided_and_sent_as_the_approved_request() {
     let seen = upstream.only();
     let sent = ["x-account", "x-api-token", "x-force", "content-type"].map(|name| seen.header(name));
     assert_eq!(sent, [Some("shop"), Some("hush"), None, Some("multipart/form-data; boundary=first")]);
-    assert_eq!(seen.text(), shown);
+    assert_eq!(seen.body, shown.as_bytes());
 
     // Limits and rules see the approved headers, and their refusals leave the approval.
     approve(&fay, &asked(&cluster.call(&first).await)).await.unwrap();
@@ -141,7 +141,7 @@ async fn guards_come_before_the_question_and_limits_before_the_use() {
     serve(1_000_000).await;
     let mut running = gateway.open(&chat("slow").max(100).stream()).await;
     running.read_until(|text| text.contains("Hello")).await;
-    assert_eq!(say("Pay 41112222").await.short(), (429, "QUEUE_FULL"));
+    assert_eq!(say("Pay 41112222").await.short(), (429, "QUEUE_TIMEOUT"));
     running.leave();
     let served = until("a slot", async || Some(say("Pay 41112222").await).filter(|it| it.status != 429)).await;
     assert_eq!((served.status, gateway.openai.calls()), (200, 2));

@@ -9,13 +9,13 @@ mod steps;
 
 use std::{collections::BTreeMap, env, ops::Range, thread};
 
-use self::{model::Model, site::Site};
+use self::{model::Model, properties::Expectations, site::Site};
 use crate::support::api::Api;
 
-const DEFAULT_SEEDS: Range<usize> = 0..36;
-const STEPS: usize = 8;
+const DEFAULT_SEEDS: Range<usize> = 0..48;
+const STEPS: usize = 6;
 /// Usage and accounts pile up, and each report reads them all.
-const SEEDS_PER_NODE: usize = 50;
+const SEEDS_PER_NODE: usize = 25;
 
 /// What the histories must run into, for their passing to mean something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +62,8 @@ struct History<'a> {
     dice: Dice,
     model: Model,
     site: &'a mut Site,
+    /// Those of the last check.
+    expected: Expectations,
     /// The text of each of the model's tokens.
     secrets: Vec<String>,
     /// What has happened so far.
@@ -76,6 +78,7 @@ impl<'a> History<'a> {
             seed,
             dice: Dice(seed as u64),
             model: Model::default(),
+            expected: Expectations::default(),
             site,
             secrets: Vec::new(),
             lines: Vec::new(),

@@ -22,7 +22,7 @@ use crate::{
         history::{newest, roll_back},
         people::{
             scim::client::{account, provisioned},
-            support::employee,
+            support::person as claims_of,
         },
         teams::{Teams, denied, key, team, token},
     },
@@ -251,7 +251,8 @@ async fn a_locked_namespace_suspends_its_team() {
     assert_has(&browser.submit(&question, "/console/team", &[]).await.answer.text(), &["Locked", "Unlock"]);
     teams.permit(crate::support::llm::with(settings, json!({ "allowPeople": true }))).await;
     assert_works(false).await;
-    assert_eq!(cluster.reason_of(&cluster.call(&get("shared", "/").token(&ci)).await).await, "TEAM_LOCKED");
+    let rotated = rotate_with_overlap(root, "ci.payments").await;
+    assert_eq!(cluster.reason_of(&cluster.call(&get("shared", "/").token(&rotated)).await).await, "TEAM_LOCKED");
     denied(set_lock(ann, "Namespace", "payments", false).await, "team `payments` is suspended");
 
     let Some(shell) = shell(cluster).await else { return };
@@ -275,7 +276,7 @@ async fn a_lead_sees_her_members_and_nothing_of_their_other_work() {
     let id = scim.create("Users", &account("dir")).await;
     scim.create("Groups", &json!({ "displayName": "Staff", "members": [{ "value": id }] })).await;
     scim.set_active(&id, false).await;
-    let mut claims = employee("sso");
+    let mut claims = claims_of("sso");
     claims["groups"] = json!(["Staff"]);
     office.visit_as(claims).await;
 

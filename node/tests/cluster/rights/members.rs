@@ -18,7 +18,7 @@ async fn members_and_owners_reach_the_shares_while_they_are_listed_and_a_key_can
     let teams = Teams::start().await;
     let Teams { cluster, tokens: [ann, vic, _], .. } = &teams;
     let (sam, url) = (person(&cluster.api, "sam", &["support"]).await, teams.search.url());
-    let closed = |name| service(name, &url, json!({}));
+    let closed = |name| service(name, &url, json!({ "authorization": null }));
     let search = team("search", json!({ "members": { "users": ["sam"] }, "sharedServices": [{ "name": "index" }] }));
     cluster.api.apply(&[closed("maps"), closed("index"), open_service("wiki", &url, json!({})), search]).await;
     let shared = json!({ "sharedServices": [{ "name": "maps" }] });
@@ -53,7 +53,7 @@ async fn a_share_lists_tools_and_operations_and_warns_if_it_does_not_fit() {
     let reads =
         |field| [rule("ALLOW", &format!("'staff' in ctx.user.spec.groups && ctx.request.{field} == 'getOrder'"))];
     let described = json!({ "config": { "http": { "openapi": { "fromConfig": "api" } } } });
-    let orders = service("orders", &teams.search.url(), with(described, only(&reads("openapi.operation"))));
+    let orders = service("orders", &teams.search.url(), with(only(&reads("openapi.operation")), described));
     let mut tools = mcp::service(&[], json!({ "servers": [{ "service": "orders", "prefix": "orders_" }] }));
     (tools["metadata"]["name"], tools["spec"]["authorization"]) = ("tools".into(), inline(&reads("mcp.tool")));
     cluster.api.apply(&[document, orders, tools]).await;

@@ -127,7 +127,7 @@ async fn a_lent_key_counts_for_the_company_at_the_companys_prices() {
     let models = json!([
         { "name": "free", "targets": [target("oai", "gpt-ok", 0)] },
         { "name": "dear", "targets": [target("oai", "gpt-ok", 900)] },
-        { "name": "unknown", "targets": [target("oai", "other-ok", 0)] },
+        { "name": "unknown", "targets": [target("oai", "qwen3-32b", 0)] },
         { "name": "own-first", "targets": [target("own", "gpt-ok", 100), target("oai", "gpt-ok", 0)] },
     ]);
     red.apply(&models_of_red(gateway, &["own", "oai"], json!({ "models": models }))).await;
@@ -168,7 +168,7 @@ async fn a_team_pays_for_limits_and_sees_only_what_its_members_do_for_it() {
     let (of_team, of_group) = (json!({ "for": { "team": "help" } }), json!({ "for": { "group": "interns" } }));
     gateway.apply(&[monthly("help", of_team), monthly("interns", of_group)]).await;
     let of_user = |user: &str| {
-        monthly("one.help", json!({ "for": { "user": user }, "total": 0.0012, "models": ["gpt-ok", "claude-x-ok"] }))
+        monthly("one.help", json!({ "for": { "user": user }, "total": 0.0012, "models": ["gpt-ok", "claude-opus-5"] }))
     };
     invalid(&lead, &of_user("bot.other"), "spec.for.user").await;
     for (user, is_member) in [("ann", false), ("nobody", false), ("bob", true)] {
@@ -176,7 +176,7 @@ async fn a_team_pays_for_limits_and_sees_only_what_its_members_do_for_it() {
         assert_eq!(warnings.contains("is no member"), !is_member, "{warnings}");
     }
     assert_eq!(admitted(gateway, &call(bob)).await, 2);
-    ok(gateway, &chat("claude-x-ok").max(50).by(bob)).await;
+    ok(gateway, &chat("claude-opus-5").max(50).by(bob)).await;
     assert_eq!(spent(&lead, &["help", "each.help", "one.help"]).await, ["0.0012"; 3]);
     assert_eq!(spent(root, &["interns"]).await, ["0.0006"]);
     assert_eq!(usage(root, "team,payer").await, "/interns=600 help/team:help=1200");
@@ -184,7 +184,9 @@ async fn a_team_pays_for_limits_and_sees_only_what_its_members_do_for_it() {
 
     gateway.apply(&[account.serve(gateway.service("ai", json!({})))]).await;
     account.hold();
-    for (models, status) in [(["claude-ok"; 2], 200), (["claude-x-ok"; 2], 200), (["claude-ok", "claude-x-ok"], 400)] {
+    for (models, status) in
+        [(["claude-ok"; 2], 200), (["claude-opus-5"; 2], 200), (["claude-ok", "claude-opus-5"], 400)]
+    {
         let batch = calls::create_inline(&models.map(|model| Format::Messages.ask(model).max(100))).token(bob);
         let response = gateway.call(batch).await;
         assert_eq!(response.status, status, "{}", response.text());

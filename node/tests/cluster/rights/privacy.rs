@@ -22,7 +22,7 @@ use crate::{
         cluster::Cluster,
         http::{Call, Connection, full, get},
         llm::{Gateway, ask::chat, person},
-        manifest::{inline, only, resource, rule, service},
+        manifest::{inline, resource, rule, service},
         until,
         upstream::{Reply, Upstream, answer},
     },
@@ -158,7 +158,7 @@ async fn whatever_a_team_writes_sees_the_same_part_of_other_callers() {
     let rego = json!({ "effect": "DENY", "condition": { "opa": { "inline": module } } });
     let cel = rule("DENY", "ctx.request.http.path == '/cel' && has(ctx.user.spec.session)");
     let absent = rule("DENY", "ctx.user.spec.attrs.contractor == true");
-    let rules = only(&[spy("/team"), rego, cel, absent, rule("ALLOW", "true")]);
+    let rules = inline(&[spy("/team"), rego, cel, absent, rule("ALLOW", "true")]);
     ann.apply(&[teams.orders(json!({ "config": { "http": http }, "authorization": rules }))]).await;
 
     let hidden = inline(&[rule("DENY", "ctx.request.http.path == '/canary'")]);
@@ -215,8 +215,7 @@ async fn fill(cluster: &Cluster, upstream: &Upstream, call: &Call) -> Vec<Connec
 
 #[tokio::test]
 async fn a_team_takes_no_more_of_a_pool_than_one_caller_at_one_service() {
-    let settings =
-        Settings { requests_max: Some(96), recent_records_bytes_max: Some(256 << 10), ..Settings::default() };
+    let settings = Settings { requests_max: Some(96), recent_records_bytes_max: Some(1 << 20), ..Settings::default() };
     let teams = Teams::on(Cluster::with(settings).await).await;
     let Teams { cluster, ann, bea, .. } = &teams;
     let upstream =
@@ -231,15 +230,19 @@ async fn a_team_takes_no_more_of_a_pool_than_one_caller_at_one_service() {
     bea.apply(&[open_service("find.search", &teams.search.url(), json!({}))]).await;
     let find = async |path: &str, token: &str| cluster.call(&get("find.search", path).token(token)).await.status;
 
-    // Refusals at the other team's own Service, of twice the ring's size.
+    // Refusals at the other team's own Service, which exceed the ring.
     assert_eq!(find("/only", &teams.tokens[2]).await, 200);
     assert_eq!(find("/first", &keys[0]).await, 403);
-    for key in keys.iter().cycle().take(100) {
+    for key in keys.iter().cycle().take(300) {
         assert_eq!(find(&"/long".repeat(400), key).await, 403);
     }
     assert_eq!(find("/last", &keys[0]).await, 403);
-    let kept = format!("{:?}", records(bea, "/last").await);
-    assert!(kept.contains("/only") && !kept.contains("/first"));
+    let count = async |text: &str| {
+        let request = ReadAccessLogRequest { newest: 1, text: text.to_owned(), ..Default::default() };
+        bea.control().read_access_log(request).await.unwrap().into_inner().pages[0].records.len()
+    };
+    until("the last record", async || (count("/last").await == 1).then_some(())).await;
+    assert_eq!([count("/only").await, count("/first").await], [1, 0]);
 
     let mut held = fill(cluster, &upstream, &get(&names[0], "/hang").token(&keys[0])).await;
     assert_eq!(held.len(), 87, "one program leaves a part of its team's share");

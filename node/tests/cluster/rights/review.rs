@@ -165,8 +165,8 @@ async fn no_way_in_is_left_out() {
     let by_claim = "ctx.user.metadata.name == 'ci' && ctx.claims.ref == 'main'";
     api.apply(&[
         service("wiki", &upstream.url(), closed.clone()),
-        service("orders", NOWHERE, with(described, closed.clone())),
-        service("home", NOWHERE, with(json!({ "isAnonymous": true }), closed)),
+        service("orders", NOWHERE, with(closed.clone(), described)),
+        service("home", NOWHERE, with(closed, json!({ "isAnonymous": true }))),
         with(
             ruled("docs", &[allow(IS_GET)]),
             json!({ "spec": { "isAnonymous": true, "authorization": { "enableAnonymous": true } } }),

@@ -13,7 +13,7 @@ use octelium_consensus::State;
 use prost_types::Timestamp;
 
 use super::{Compiled, selection::Selection, ways};
-use crate::identity::auth::credential;
+use crate::{change::plan::is_system, identity::auth::credential};
 
 pub fn facts(compiled: &Compiled, selection: &Selection, entry: &UserEntry) -> AccessHolder {
     let (state, uid) = (&*compiled.state, &entry.reference.uid);
@@ -35,6 +35,13 @@ pub fn facts(compiled: &Compiled, selection: &Selection, entry: &UserEntry) -> A
         holder.last_login_at = last_login(state, user, uid);
     }
     holder
+}
+
+/// Whether it is the cluster's own User, and nothing can act as it.
+pub fn is_unused_built_in(state: &State, object: &Object) -> bool {
+    is_system(object)
+        && [Kind::Credential, Kind::Session].iter().all(|kind| state.count_owned_by(*kind, object.uid()) == 0)
+        && matches!(object, Object::User(user) if providers(state, user, object.name(), "").is_empty())
 }
 
 fn key(compiled: &Compiled, credential: &Object, user_uid: &str) -> AccessKey {

@@ -15,7 +15,7 @@ use octelium_api::{
 use octelium_consensus::{State, state::Term};
 use tonic::Code;
 
-use super::{Compiled, providers};
+use super::{Compiled, holder, providers};
 use crate::{
     change::{
         list,
@@ -125,7 +125,9 @@ impl Selection {
             return Some(user).filter(is_shown).map(str::to_owned).into_iter().collect();
         }
         let unnamed = if self.is_by_role { vec![OTHERS.to_owned()] } else { providers::holders(state) };
-        let users = state.list(Kind::User).map(|user| user.object.name()).filter(is_shown);
+        let is_in_use = |user: &&Object| !holder::is_unused_built_in(state, user);
+        let users =
+            state.list(Kind::User).map(|user| &user.object).filter(is_in_use).map(Object::name).filter(is_shown);
         users.chain([ANYONE]).map(str::to_owned).chain(unnamed).collect()
     }
 

@@ -3,6 +3,8 @@
 use octelium_api::{
     Kind,
     core::{Condition, condition},
+    name::canonical_service,
+    team::Team,
 };
 use octelium_consensus::State;
 use octelium_policy::{EvalError, Origin, Outlook, Step};
@@ -42,7 +44,7 @@ impl Writer<'_> {
     pub fn words(&self) -> Words {
         let Outlook { effect, steps, approvals } = self.outlook;
         let is_named = |step: &&Step<'_>| if effect.is_some() { step.is_deciding } else { step.effect == "ALLOW" };
-        let mut rules: Vec<_> = steps.iter().filter(is_named).map(name).collect();
+        let mut rules: Vec<_> = steps.iter().filter(is_named).map(|step| self.name(step)).collect();
         rules.dedup();
         let mut parts = Vec::new();
         if effect.is_none() {
@@ -80,9 +82,38 @@ impl Writer<'_> {
             steps.fold(Formula::Always(false), |any, step| any.join(OR, holds(step)))
         };
         match holds(step).join(AND, any("IGNORE").negated().join(OR, any("ENFORCE"))) {
-            Formula::Text { .. } if !self.shows(step) => Formula::term(format!("[{}] matches", name(step))),
+            Formula::Text { .. } if !self.shows(step) => Formula::term(format!("[{}] matches", self.name(step))),
+            Formula::Text { .. } if let Some(within) = self.within_share(step) => {
+                if step.effect == "ALLOW" {
+                    within
+                } else {
+                    within.negated()
+                }
+            }
             formula => formula,
         }
+    }
+
+    /// The team from whose `sharedServices` the cluster has made this rule.
+    fn sharing_team(&self, step: &Step<'_>) -> Option<Team<'_>> {
+        let Origin::Inline { owner, name } = &**step.policy.origin() else { return None };
+        let namespace = &self.state.get(Kind::Namespace, &owner.uid)?.object;
+        Team::of(namespace).filter(|_| namespace.inline_policies().iter().all(|written| written.name != *name))
+    }
+
+    /// What the share of such a rule lists. Nobody has written its expression, or would know it.
+    fn within_share(&self, step: &Step<'_>) -> Option<Formula> {
+        let (shares, text) = (&self.sharing_team(step)?.spec.shared_services, source(step.source()));
+        let service = text.split('"').nth(1)?;
+        let shares: Vec<_> = shares.iter().filter(|share| canonical_service(&share.name) == service).collect();
+        let [share] = shares[..] else { return None };
+        let lists = [("model", &share.models), ("tool", &share.tools), ("operation", &share.operations)];
+        let (noun, list) = lists.into_iter().find(|(_, list)| !list.is_empty())?;
+        Some(Formula::term(format!("the {noun} is {}", list.join(" or "))))
+    }
+
+    fn name(&self, step: &Step<'_>) -> String {
+        self.sharing_team(step).map_or_else(|| name(step), |team| format!("a share of team {}", team.name))
     }
 
     fn shows(&self, step: &Step<'_>) -> bool {
@@ -156,6 +187,7 @@ fn cut(mut text: String, bytes_max: usize) -> String {
 
 const AND: &str = " && ";
 const OR: &str = " || ";
+const NOT: &str = "!";
 
 enum Formula {
     Always(bool),
@@ -178,12 +210,13 @@ impl Formula {
     fn negated(self) -> Self {
         match self {
             Self::Always(holds) => Self::Always(!holds),
-            Self::Text { text, .. } => Self::Text { text: format!("!({text})"), operator: AND },
+            Self::Text { text, operator: NOT } => Self::term(text["!(".len()..text.len() - 1].to_owned()),
+            Self::Text { text, .. } => Self::Text { text: format!("!({text})"), operator: NOT },
         }
     }
 
     fn join(self, operator: &'static str, other: Self) -> Self {
-        let operand = |text: String, own| if own == AND || own == operator { text } else { format!("({text})") };
+        let operand = |text: String, own| if [NOT, AND, operator].contains(&own) { text } else { format!("({text})") };
         match (self, other) {
             (Self::Always(holds), rest) | (rest, Self::Always(holds)) => {
                 if holds == (operator == AND) {

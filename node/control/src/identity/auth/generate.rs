@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest;
+use octelium_actors::sessions::Standing;
 use octelium_api::{
     Kind, Object,
     core::{
@@ -254,8 +255,11 @@ fn access_session(plan: &mut Plan, credential: &Credential) -> Result<Id, Reject
 /// The Credential's User, if it may have a Session.
 fn owner(plan: &Plan, spec: &core::credential::Spec) -> Result<User, Rejection> {
     let refuse = |reason: &str| Err(Rejection::at("credentialRef", format!("its User `{}` is {reason}", spec.user)));
+    // An administrator replaces a suspended team's keys before she lets it work again.
+    let may_have_token =
+        |user: &User| matches!(Standing::of_user(plan.state(), user), Standing::Good | Standing::TeamLocked);
     match plan.by_name(Kind::User, &spec.user) {
-        Some(Object::User(user)) if session::has_left(plan.state(), user) => refuse("disabled or locked"),
+        Some(Object::User(user)) if !may_have_token(user) => refuse("disabled or locked"),
         Some(Object::User(user)) => Ok(user.clone()),
         _ => refuse("gone"),
     }

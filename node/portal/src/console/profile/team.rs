@@ -183,7 +183,8 @@ async fn page(console: &Console) -> Outcome {
             let lock = Link::new(text, "/console/team", &[("name", &name), ("action", action)]);
             buttons.push((("update", Kind::Namespace, name.as_str()), lock));
         }
-        let ((), lists) = tokio::join!(profile.offer(console, buttons), belongings(console, &name));
+        let ((), lists) =
+            tokio::join!(profile.offer(console, buttons), belongings(console, &name, is_locked(&namespace)));
         profile.lists = lists;
     }
     Ok(console.page_every(0, &name, &profile))
@@ -207,7 +208,11 @@ fn members(members: Option<&Members>) -> impl Iterator<Item = Link> {
     groups.chain(members.into_iter().flat_map(|all| &all.users).map(|user| Link::plain(user)))
 }
 
-async fn belongings(console: &Console, name: &str) -> Vec<List> {
+async fn belongings(console: &Console, name: &str, is_locked: bool) -> Vec<List> {
+    let in_team = |row: Row| match is_locked && !row.is_locked {
+        true => Row { state: state("bad", "Suspended"), ..row },
+        false => row,
+    };
     let (search, common, now) = (format!(".{name}"), || first_items(lists::BY_NAME), console.now_unix());
     let namespace_ref = Some(ObjectReference { name: name.to_owned(), ..Default::default() });
     let (members, users, keys, services) = tokio::join!(
@@ -220,11 +225,11 @@ async fn belongings(console: &Console, name: &str) -> Vec<List> {
         console.read(api::LIST_SERVICE, ListServiceOptions { common: common(), namespace_ref, ..Default::default() }),
     );
     let users = users.map(|list| {
-        let rows = list.items.into_iter().map(|user| Row::user(user, now));
+        let rows = list.items.into_iter().map(|user| in_team(Row::user(user, now)));
         List::of_rows(("People and programs", "users", &search), rows, list.list_response_meta)
     });
     let keys = keys.map(|list| {
-        let rows = list.items.into_iter().map(|key| Row::key(key, now));
+        let rows = list.items.into_iter().map(|key| in_team(Row::key(key, now)));
         List::of_rows(("Keys", "keys", &search), rows, list.list_response_meta)
     });
     let services = services.map(|list| {

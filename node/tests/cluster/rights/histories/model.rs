@@ -142,7 +142,7 @@ impl Model {
         !self.people.values().any(|person| person.id == id && !person.is_locked && !person.is_disabled)
     }
 
-    fn is_in(&self, user: Name, group: Name) -> bool {
+    pub fn is_in(&self, user: Name, group: Name) -> bool {
         self.people.get(user).is_some_and(|person| person.groups.contains(group))
     }
 

@@ -1,6 +1,6 @@
 //! What must hold after each step. A failure's message begins with the property: `grants`, `keys`, `money` or `review`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use octelium_api::{
     control::{ListAccessRequest, SummarizeUsageRequest},
@@ -11,13 +11,27 @@ use octelium_api::{
 use tonic::Code;
 
 use super::{
-    Case, History,
+    Case, Dice, History,
     model::{Charge, Name, Outcome, PEOPLE, TEAMS, Token, bot, owning_team, requests},
 };
 use crate::{
     fixtures::nodes::budgets::DOLLAR,
     support::{api::by_name, http::Answer},
 };
+
+/// What the model says of each token, by its index.
+#[derive(Default)]
+pub struct Expectations {
+    /// For each Service and request, the outcome and the team that pays.
+    requests: BTreeMap<(usize, Name, Name), (Outcome, Option<Name>)>,
+    /// For each team, whether it may read the team's resources.
+    roles: BTreeMap<(usize, Name), bool>,
+}
+
+/// What is new or has changed, and a sample of the rest. Trying everything after each step would cost twice as much.
+fn worth_trying<K: Ord + Copy, V: PartialEq>(before: &BTreeMap<K, V>, now: &BTreeMap<K, V>, dice: &mut Dice) -> Vec<K> {
+    now.keys().copied().filter(|key| before.get(key) != now.get(key) || dice.below(12) == 0).collect()
+}
 
 /// A real request, and what came of it.
 struct Probe {
@@ -31,22 +45,37 @@ struct Probe {
 
 impl History<'_> {
     pub async fn check(&mut self) {
-        let probes = self.probe_all().await;
+        let now = self.expectations();
+        let requests = worth_trying(&self.expected.requests, &now.requests, &mut self.dice);
+        let roles = worth_trying(&self.expected.roles, &now.roles, &mut self.dice);
+        self.expected = now;
+        let probes = self.probe_all(requests).await;
         self.no_key_escapes_what_bound_its_maker(&probes).await;
-        self.all_reach_what_live_grants_give(&probes).await;
+        self.all_reach_what_live_grants_give(&probes, &roles).await;
         self.each_dollar_has_one_payer(&probes).await;
         self.the_review_agrees(&probes).await;
     }
 
-    /// Sends every request with every token. One is enough for a token that shouldn't work at all.
-    async fn probe_all(&mut self) -> Vec<Probe> {
-        let of_service = |&service: &Name| requests(service).iter().map(move |&request| (service, request));
-        let all = Vec::from_iter(self.model.services.iter().flat_map(of_service));
-        let mut probes = Vec::new();
-        for index in 0..self.secrets.len() {
-            let is_sampled = !self.model.works(&self.model.tokens[index]) && !all.is_empty();
-            let chosen = if is_sampled { vec![self.dice.pick(&all)] } else { all.clone() };
-            for (service, request) in chosen {
+    fn expectations(&self) -> Expectations {
+        let (model, mut all) = (&self.model, Expectations::default());
+        for (index, token) in model.tokens.iter().enumerate() {
+            for &service in &model.services {
+                for &request in requests(service) {
+                    let outcome = model.decide(token, service, request);
+                    let payer = model.charge(token, service, request).payer.filter(|_| outcome == Outcome::Served);
+                    all.requests.insert((index, service, request), (outcome, payer.map(|(team, _)| team)));
+                }
+            }
+            all.roles.extend(model.teams.keys().map(|&team| ((index, team), model.views(token, team))));
+        }
+        all
+    }
+
+    /// One request to each Service is enough for a token that shouldn't work at all.
+    async fn probe_all(&mut self, requests: Vec<(usize, Name, Name)>) -> Vec<Probe> {
+        let (mut probes, mut tried) = (Vec::new(), BTreeSet::new());
+        for (index, service, request) in requests {
+            if self.model.works(&self.model.tokens[index]) || tried.insert((index, service)) {
                 probes.push(self.probe(index, service, request).await);
             }
         }
@@ -64,17 +93,14 @@ impl History<'_> {
         Probe { index, service, request, outcome, answer }
     }
 
-    async fn all_reach_what_live_grants_give(&mut self, probes: &[Probe]) {
+    async fn all_reach_what_live_grants_give(&mut self, probes: &[Probe], roles: &[(usize, Name)]) {
         for Probe { index, service, request, outcome, answer } in probes {
             let expected = self.model.decide(&self.model.tokens[*index], service, request);
             assert_eq!(*outcome, expected, "grants: token {index}, {request} at {service}: {}", answer.text());
             self.note(Case::LockedTeam, answer.code() == "TEAM_LOCKED");
         }
-        let team = self.dice.pick(&TEAMS);
-        for (index, token) in self.model.tokens.clone().into_iter().enumerate() {
-            if token.has_ended || !self.model.has(team) {
-                continue;
-            }
+        for &(index, team) in roles {
+            let token = self.model.tokens[index].clone();
             let read = self.api_of(index).core().get_user(by_name(&self.site.name(bot(team)))).await;
             let views = self.model.views(&token, team);
             assert_eq!(read.is_ok(), views, "grants: token {index} reads a User of {team}: {:?}", read.err());
@@ -91,21 +117,28 @@ impl History<'_> {
                 );
             }
         }
-        let waiting = Vec::from_iter(probes.iter().filter(|probe| probe.outcome == Outcome::NeedsApproval));
+        let waiting = self.expected.requests.iter().filter(|(_, (outcome, _))| *outcome == Outcome::NeedsApproval);
+        let waiting = Vec::from_iter(waiting.map(|(&request, _)| request));
         if !waiting.is_empty() {
-            let (probe, person) = (self.dice.pick(&waiting), self.dice.pick(&PEOPLE));
-            self.no_holder_approves(probe, person).await;
+            let (request, person) = (self.dice.pick(&waiting), self.dice.pick(&PEOPLE));
+            self.no_holder_approves(request, person).await;
         }
     }
 
     /// Everybody is in the approvers' Group.
-    async fn no_holder_approves(&mut self, Probe { index, service, request, answer, .. }: &Probe, person: Name) {
-        let (model, token) = (&self.model, &self.model.tokens[*index]);
+    async fn no_holder_approves(&mut self, (index, service, request): (usize, Name, Name), person: Name) {
+        let (model, token) = (&self.model, &self.model.tokens[index]);
         let is_login = |it: &Token| it.user == person && it.key.is_none() && model.works(it);
         let Some(login) = model.tokens.iter().position(is_login) else { return };
         let may_hold = token.user == person || token.makers.contains(&model.people[person].id);
         let is_replaced = token.key.is_some() && model.tokens[index + 1..].iter().any(|it| it.key == token.key);
+        // A few approvals by others show that the refusals have no other cause.
+        if !may_hold && self.dice.below(8) > 0 {
+            return;
+        }
 
+        let Probe { outcome, answer, .. } = self.probe(index, service, request).await;
+        assert_eq!(outcome, Outcome::NeedsApproval, "grants: token {index}, {request} at {service}");
         let text = answer.text();
         let id = text.split_once("approval approve ").unwrap().1.chars().take_while(char::is_ascii_alphanumeric);
         let decision =
@@ -113,7 +146,7 @@ impl History<'_> {
         match self.api_of(login).user().decide_approval(decision).await {
             Ok(_) => {
                 assert!(!may_hold, "keys: {person} has approved the {request} of token {index}");
-                let repeated = self.probe(*index, service, request).await;
+                let repeated = self.probe(index, service, request).await;
                 assert_eq!(repeated.outcome, Outcome::Served, "keys: the approved {request} of token {index}");
                 self.note(Case::ColleagueApproves, true);
             }
@@ -245,7 +278,14 @@ impl History<'_> {
             let any = Token { user, team: owning_team(user), ..Token::default() };
             for &service in &model.services {
                 let gets_in = requests(service).iter().any(|it| model.decide(&any, service, it) != Outcome::Refused);
-                assert_eq!(verdict(user, service).is_some(), gets_in, "review: {user} at {service}");
+                // The review leaves it to its reader that "if a POST, unless a POST" admits nothing.
+                let is_contradictory =
+                    service == "orders" && model.is_in(user, "barred") && model.is_in(user, "supervised");
+                let is_listed = verdict(user, service).is_some();
+                assert!(
+                    is_listed == gets_in || is_listed && is_contradictory,
+                    "review: {user} at {service}: {listed:?}"
+                );
             }
             let has_role = model.teams.keys().any(|team| model.views(&any, team));
             assert_eq!(

@@ -81,7 +81,7 @@ impl History<'_> {
             return Some(Step::Create(name));
         }
         let (user, team) = (self.dice.pick(&PEOPLE), self.dice.pick(&TEAMS));
-        match self.dice.below(12) {
+        match self.dice.below(13) {
             0..3 => {
                 let name = self.dice.pick(&all_names());
                 self.model.has(name).then_some(Step::Delete(name))
@@ -93,8 +93,10 @@ impl History<'_> {
             }
             8..11 => (!self.model.teams.get(team)?.is_locked).then(|| self.choose_rotation(team)),
             _ => {
-                let (team, is_without_roles) =
-                    (self.dice.pick(&[None, Some(team), Some(team)]), self.dice.below(2) == 0);
+                // Without a choice, the first of the person's teams would pay.
+                let last = self.model.teams_of(&Token { user, ..Token::default() }).last().map(|(name, _)| name);
+                let team = self.dice.pick(&[None, Some(team), last, last]);
+                let is_without_roles = self.dice.below(2) == 0;
                 let is_possible = self.model.has(user) && self.model.works(&Token { user, team, ..Token::default() });
                 is_possible.then_some(Step::PersonalKey { user, team, is_without_roles })
             }

@@ -17,17 +17,19 @@ async fn a_team_sees_its_own_and_learns_no_hidden_rule() {
     root.apply(&[
         resource("Policy", "guard", json!({ "rules": [rule("DENY", hidden)] })),
         service("shared", NOWHERE, json!({ "authorization": { "policies": ["guard", "allow-all"] } })),
+        service("ai", NOWHERE, json!({ "mode": "LLM", "authorization": null })),
         ruled("elsewhere", &[allow("true")]),
         user("max", json!({ "email": "hidden@example.com" })),
     ])
     .await;
-    teams.permit(json!({ "members": { "users": ["max"] }, "sharedServices": [{ "name": "shared" }] })).await;
+    teams.permit(json!({ "members": { "users": ["max"] }, "sharedServices": [{ "name": "shared" }, { "name": "ai", "models": ["gpt-*"] }] })).await;
     key(ann, "shop.payments", json!({})).await.unwrap();
     let condition = format!("ctx.user.metadata.name in ['shop.payments', 'bea'] && {IS_GET}");
     ann.apply(&[teams.orders(only(&[allow(&condition)]))]).await;
 
     let each =
         |names: &[&str], access: &str| names.iter().map(|name| format!("{name}: if {access}")).collect::<Vec<_>>();
+    assert_eq!(who_can(ann, "ai").await, each(&["ann", "max", "shop.payments"], "the model is gpt-*"));
     assert_eq!(who_can(ann, "shared").await, each(&["ann", "max", "shop.payments"], "!([Policy guard] matches)"));
     assert_eq!(
         who_can(root, "shared").await,

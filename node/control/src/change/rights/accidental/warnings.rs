@@ -20,7 +20,7 @@ const WARNINGS_MAX: usize = 100;
 /// Of one Policy, or of the ClusterConfig.
 const HOLDERS_MAX: usize = 5;
 const INCOMPLETE: &str =
-    "the search for accidental administrators ends here; see `octeliumctl auth who-can administer`";
+    "the search for accidental administrators ends here; `octeliumctl auth who-can administer` lists who has access";
 /// A manifest that is about another setting replaces this one too.
 const TURNED_OFF: &str =
     "spec.authorization.explicitAdministrators: this turns it off, so any ALLOW rule can make an administrator";
