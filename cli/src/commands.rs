@@ -286,7 +286,9 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         // Only the command line is written to config.yaml, never the environment.
         Command::Config(of_config) => return clusters::run(&arguments.given, of_config).await,
         Command::Explain(arguments) => return explain::run(arguments),
-        Command::Import(arguments) => return import::run(arguments),
+        Command::Import(arguments) => {
+            return import::run(arguments, Box::pin(names::is_team(&flags, arguments.possible_team())).await);
+        }
         Command::Mcp(arguments) if let Some(arguments) = arguments.serve() => return mcp::serve::run(arguments).await,
         Command::Check(arguments) if let Some(arguments) = arguments.ingress() => {
             return check::ingress::run(arguments);

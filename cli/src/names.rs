@@ -3,7 +3,7 @@
 use std::{env, ffi::OsStr, time::Duration};
 
 use clap_complete::CompletionCandidate;
-use octelium_api::{Kind, Object, meta::CommonListOptions, name, suggest::did_you_mean};
+use octelium_api::{Kind, Object, meta::CommonListOptions, name, suggest::did_you_mean, team::Team};
 use tonic::Code;
 
 use crate::{
@@ -80,6 +80,17 @@ pub async fn with_hint(cluster: &mut Cluster, kind: Kind, name: &str, error: any
         hint if hint.is_empty() => error,
         hint => exit::Error::new(Exit::NotFound, format!("{error:#}{hint}")).into(),
     }
+}
+
+/// Whether this Namespace is a team's, if the cluster says so soon. No Session is started or renewed for it.
+pub async fn is_team(flags: &ClusterFlags, namespace: Option<&str>) -> Option<bool> {
+    let namespace = namespace?;
+    let mut cluster = Cluster::new(Settings::resolve(flags).ok()?).ok()?;
+    if !cluster.settle_for_what_is_here().ok()? {
+        return None;
+    }
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, get(&mut cluster, Kind::Namespace, namespace)).await.ok()?.ok()?;
+    Some(Team::of(&found).is_some())
 }
 
 async fn list(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<Vec<String>> {

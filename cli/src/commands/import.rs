@@ -15,16 +15,28 @@ use octelium_api::{Kind, manifest, name, validate};
 use serde_json::{Value, json};
 
 use self::secrets::Secrets;
-use crate::output;
+use crate::{UsageError, output};
 
 /// What to import.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
     format: Format,
-    /// The Namespace in the Service's name isn't a team's, so its Secrets and Config get names without a dot
+    /// The Namespace in the Service's name is a team's, so name its Secrets for that team. Default: ask the cluster, if logged in
     #[arg(long, global = true)]
-    no_team: bool,
+    team: bool,
+}
+
+impl Arguments {
+    /// The Service's Namespace, if only the cluster knows whether it is a team's.
+    pub fn possible_team(&self) -> Option<&str> {
+        self.namespace().filter(|_| !self.team)
+    }
+
+    fn namespace(&self) -> Option<&str> {
+        let (Format::Litellm { name, .. } | Format::Mcp { name, .. } | Format::Openapi { name, .. }) = &self.format;
+        name::suffix(name).filter(|namespace| *namespace != name::DEFAULT_NAMESPACE)
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -87,16 +99,20 @@ struct Imported {
 }
 
 /// Prints the manifest to stdout, and the warnings and commands to stderr.
+/// `is_team`: the cluster's answer about [`Arguments::possible_team`], if there is one.
 ///
 /// # Errors
 /// If a file can't be read, or gives no valid Service.
-pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
+pub fn run(arguments: &Arguments, is_team: Option<bool>) -> anyhow::Result<()> {
     let (Format::Litellm { file, name, policy }
     | Format::Mcp { file, name, policy, .. }
     | Format::Openapi { file, name, policy, .. }) = &arguments.format;
-    let team = name::suffix(name).filter(|namespace| *namespace != name::DEFAULT_NAMESPACE && !arguments.no_team);
-    // What the names of its Secrets and Config are derived from.
-    let stem = &if arguments.no_team { name::Derived::new(name).with("") } else { name.clone() };
+    if arguments.team && arguments.namespace().is_none() {
+        return Err(UsageError("--team: say which team with --name NAME.TEAM".into()).into());
+    }
+    // Only a team's Secrets and Configs have a dot. Without an answer a Config keeps it and a Secret doesn't: scripts rely on both.
+    let keeps_dot = arguments.team || is_team.unwrap_or(matches!(arguments.format, Format::Openapi { .. }));
+    let stem = &if keeps_dot { name.clone() } else { name::Derived::new(name).with("") };
     let ((before, Imported { spec, secrets, warnings, notes }), subject) = match &arguments.format {
         Format::Litellm { .. } => ((String::new(), litellm::import(file, stem)?), "`model_list` with a model"),
         Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, stem, bridge)?), "server"),
@@ -106,8 +122,12 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let Some(spec) = spec else { bail!("{} has no {subject} that can be imported", file.display()) };
     output::result(&manifest(before, name, policy, spec)?)?;
     notes.iter().for_each(|note| output::note(note));
-    if let Some(team) = team {
-        output::note(&format!("the names are those of team `{team}`; if that Namespace is no team's, add --no-team"));
+    if let (Some(namespace), None) = (arguments.possible_team(), is_team) {
+        if keeps_dot {
+            output::note(&format!("if Namespace `{namespace}` isn't a team's, log in and import again once it exists"));
+        } else if !secrets.commands().is_empty() {
+            output::note(&format!("if Namespace `{namespace}` is a team's, add --team to name the Secrets for it"));
+        }
     }
     if policy.is_empty() {
         output::note("the Service is closed until a Policy allows its callers; name one with --policy");

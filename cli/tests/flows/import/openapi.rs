@@ -104,7 +104,8 @@ fn the_upstream_and_the_names_follow_the_flags() {
     assert!(error.contains("--upstream URL"), "{error}");
 
     let name = format!("{}-b.team", "a".repeat(31));
-    let imported = import(&[("a.yaml", ORDERS)], &["--name", &name, "--policy", "one", "--policy", "two"]).unwrap();
+    let imported =
+        import(&[("a.yaml", ORDERS)], &["--name", &name, "--team", "--policy", "one", "--policy", "two"]).unwrap();
     let spec = &imported.service["spec"];
     assert_eq!(spec["config"]["http"]["openapi"]["fromConfig"], format!("{}-openapi.team", "a".repeat(31)));
     assert_eq!((&spec["authorization"]["policies"], &*imported.err), (&json!(["one", "two"]), ""));

@@ -198,12 +198,20 @@ async fn derived_names_stay_in_their_team() {
     let parameters = json!({ "model": "openai/gpt-5", "api_base": url, "api_key": "os.environ/MY_KEY" });
     let litellm = json!({ "model_list": [{ "model_name": "fast", "litellm_params": parameters }] });
     let openapi = json!({ "openapi": "3.1.0", "info": { "title": "Shop", "version": "1" }, "servers": [{ "url": url }], "paths": {} });
-    for (end, secret) in [("payments", "litellm-my-key.payments"), ("prod --no-team", "litellm-prod-my-key")] {
+    for (end, secret) in [("payments", "litellm-my-key.payments"), ("prod", "litellm-prod-my-key")] {
         run(&shell, &format!("create secret {secret} --file -"), "dummy").await;
         for (format, input) in [("litellm", &litellm), ("openapi", &openapi)] {
             let line = format!("import {format} - --name {format}.{end}");
             let imported = shell.run_with(&line.split(' ').collect::<Vec<_>>(), &[], &input.to_string()).await.ok();
             teams.cluster.api.apply_text(&imported).await;
         }
+    }
+    for (line, input, parts) in [
+        ("litellm - --name ai.payments", &litellm, &["secret ai-payments-my-key ", "add --team"][..]),
+        ("litellm - --name ai.payments --team", &litellm, &["secret ai-my-key.payments "][..]),
+        ("litellm - --name ai.default", &litellm, &["secret ai-default-my-key "][..]),
+        ("openapi - --name shop.payments", &openapi, &["shop-openapi.payments", "log in"][..]),
+    ] {
+        assert_says(&run(&shell, &format!("--homedir mem import {line}"), &input.to_string()).await, parts);
     }
 }

@@ -173,8 +173,9 @@ impl Model {
 
     pub fn decide(&self, token: &Token, service: Name, request: Name) -> Outcome {
         let is_in = |group| self.is_in(token.user, group);
-        let is_shared = self.sharing(token, service, request).any(|(_, team)| !team.is_locked);
-        let is_in_reach = token.team.is_none() || token.team == owning_team(service) || is_shared;
+        let is_shared = |token: &Token| self.sharing(token, service, request).any(|(_, team)| !team.is_locked);
+        // A key for one team has what its User has, within the reach of that team.
+        let is_in_reach = token.team.is_none() || token.team == owning_team(service) || is_shared(token);
         let is_suspended = owning_team(service).is_some_and(|team| self.teams[team].is_locked);
         match (service, request) {
             _ if !self.works(token) || !is_in_reach || is_suspended => Outcome::Refused,
@@ -183,7 +184,7 @@ impl Model {
             ("orders", "DELETE") if !PEOPLE.contains(&token.user) => Outcome::NeedsApproval,
             ("ai", "large") if is_in("staff") => Outcome::Served,
             ("ai.red", _) if is_in("staff") || token.user == "bot.red" => Outcome::Served,
-            _ if is_shared => Outcome::Served,
+            _ if is_shared(&Token { user: token.user, ..Token::default() }) => Outcome::Served,
             _ => Outcome::Refused,
         }
     }

@@ -28,7 +28,7 @@ pub struct Expectations {
     roles: BTreeMap<(usize, Name), bool>,
 }
 
-/// What is new or has changed, and a sample of the rest. Trying everything after each step would cost twice as much.
+/// What is new or has changed, and a sample of the rest. The review is compared with all of the model.
 fn worth_trying<K: Ord + Copy, V: PartialEq>(before: &BTreeMap<K, V>, now: &BTreeMap<K, V>, dice: &mut Dice) -> Vec<K> {
     now.keys().copied().filter(|key| before.get(key) != now.get(key) || dice.below(12) == 0).collect()
 }
