@@ -186,18 +186,20 @@ impl Feed {
             let before = std::mem::replace(&mut self.seen, self.states.borrow_and_update().clone());
             let has_changed = |kind: &Kind| before.changed_index(*kind) != self.seen.changed_index(*kind);
             let team = self.team.as_deref();
-            if Kind::WRITTEN.iter().any(has_changed) && before.changes(&self.seen).any(|change| matters(change, team)) {
+            if Kind::WRITTEN.iter().any(has_changed)
+                && before.changes(&self.seen).any(|change| matters(&self.seen, change, team))
+            {
                 return;
             }
         }
     }
 }
 
-fn matters(change: Change<'_>, team: Option<&str>) -> bool {
+fn matters(state: &State, change: Change<'_>, team: Option<&str>) -> bool {
     // Of what routes own, only a team's matters, since it shares the quota.
     let counts = |object: &Object| {
         Kind::WRITTEN.contains(&object.kind())
-            && team.map_or(kubernetes::owner_kind(object).is_none(), |team| concerns(object, team))
+            && team.map_or(kubernetes::owner_kind(object).is_none(), |team| concerns(state, object, team))
     };
     match change {
         Change::Created(stored) | Change::Deleted(stored) => counts(&stored.object),
@@ -214,11 +216,12 @@ fn matters(change: Change<'_>, team: Option<&str>) -> bool {
 }
 
 /// Whether a team's objects may depend on this resource.
-fn concerns(resource: &Object, team: &str) -> bool {
+fn concerns(state: &State, resource: &Object, team: &str) -> bool {
     match (resource.kind(), team::namespace_of(resource)) {
         (Kind::Namespace, _) => resource.name() == team,
         // Certificates, prices, and the rules on its owners.
-        (Kind::Secret | Kind::ClusterConfig | Kind::Group, None) | (Kind::Policy, _) => true,
+        (Kind::Secret | Kind::ClusterConfig | Kind::Group, None) => true,
+        (Kind::Policy, _) if state.team_of(resource).is_none() => true,
         // Anybody may hold a host name that the team waits for.
         (_, namespace) => namespace == Some(team) || !resource.hostnames().is_empty(),
     }

@@ -7,8 +7,10 @@ use std::cmp::Reverse;
 
 use octelium_api::{
     Object,
-    core::policy,
+    budget::{Subject, ledger_uid},
+    core::{Budget, policy},
     level::{Feature, Level, SCHEMA},
+    name,
 };
 use octelium_consensus::{Error, Replica, State, Write, state::keyspace};
 use prost::Message;
@@ -30,6 +32,15 @@ pub(crate) async fn require_for(replica: &Replica, writes: &[Write]) -> Result<(
 pub(crate) async fn check_for(replica: &Replica, writes: &[Write]) -> Result<(), Rejection> {
     let Some((level, feature)) = needed(&replica.state(), writes) else { return Ok(()) };
     replica.check_level(level).await.map_err(|error| refusal(error, &feature))
+}
+
+/// As [`check_for`]. A backup may also have Users, keys and teams that count by uid, whom an older member would give a second allowance.
+pub(crate) async fn check_restore(replica: &Replica, writes: &[Write]) -> Result<(), Rejection> {
+    check_for(replica, writes).await?;
+    if !writes.iter().any(|write| matches!(write, Write::Put { object, .. } if !ledger_uid(object).is_empty())) {
+        return Ok(());
+    }
+    Box::pin(replica.check_level(Level::MEMBERS)).await.map_err(|error| refusal(error, "this backup"))
 }
 
 /// Refuses a feature unless every member is known to have its level.
@@ -102,6 +113,7 @@ fn of_object(state: &State, object: &Object) -> Option<(Level, String)> {
         (names_operation, Level::APPROVALS, "`ctx.request.openapi` in an expression"),
         (in_rules("ctx.api"), Level::TEAMS, "`ctx.api` in a rule"),
         (spec.is_some_and(octelium_api::mcp::has_query), Level::OWNERS, "a query in the URL of an MCP server"),
+        (is_budget_of_member(object), Level::MEMBERS, "a team's Budget for a member"),
     ];
     let used =
         without_field.into_iter().filter(|(is_used, ..)| *is_used).map(|(_, level, what)| (level, what.to_owned()));
@@ -112,7 +124,32 @@ fn of_object(state: &State, object: &Object) -> Option<(Level, String)> {
     highest.or_else(|| Some((Level::ACCOUNTING, unnumbered::feature(state, object)?.to_owned())))
 }
 
+/// An older node would apply it to all of that person's work, so a team could shut anybody out.
+fn is_budget_of_member(object: &Object) -> bool {
+    let Object::Budget(Budget { spec: Some(spec), .. }) = object else { return false };
+    name::suffix(object.name()).is_some()
+        && matches!(Subject::of(spec), Subject::User(user) if name::suffix(user).is_none())
+}
+
 fn policies_in(object: &Object) -> impl Iterator<Item = &policy::Spec> {
     let own = if let Object::Policy(policy) = object { policy.spec.as_ref() } else { None };
     own.into_iter().chain(object.inline_policies().iter().filter_map(|inline| inline.spec.as_ref()))
+}
+
+#[cfg(test)]
+mod tests {
+    use octelium_api::{Kind, manifest};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_teams_budget_for_a_member_waits_for_all_nodes() {
+        for (name, user, waits) in [("cap.red", "sam", true), ("cap.red", "ci.red", false), ("cap", "sam", false)] {
+            let document =
+                json!({ "kind": "Budget", "metadata": { "name": name }, "spec": { "for": { "user": user } } });
+            let needed = of_object(&State::default(), &manifest::from_json(Kind::Budget, &document).unwrap());
+            assert_eq!(needed.is_some_and(|(level, _)| level == Level::MEMBERS), waits, "{name} for {user}");
+        }
+    }
 }

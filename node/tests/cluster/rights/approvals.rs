@@ -145,7 +145,8 @@ async fn guards_come_before_the_question_and_limits_before_the_use() {
     running.leave();
     let served = until("a slot", async || Some(say("Pay 41112222").await).filter(|it| it.status != 429)).await;
     assert_eq!((served.status, gateway.openai.calls()), (200, 2));
-    assert_eq!(gateway.record(&served).await["approval"]["state"], "USED");
+    let is_use = |record: &Value| record["approval"]["state"] == "USED";
+    until("the record", async || gateway.nodes[0].records(&id).into_iter().find(is_use)).await;
     assert_ne!(asked(&*say("Pay 41112222").await), id);
 
     let (server, is_call) = (Server::start("alpha", MODERN).await, "ctx.request.mcp.method == 'tools/call'");

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use octelium_api::{
     Kind, Object,
+    control::revision::Source,
     grants::{self, Grant},
     validate::{self, Reference},
 };
@@ -39,7 +40,8 @@ impl Plan {
 
     /// For the resources that a caller creates, changes or deletes. It comes after [`Self::end_grants`].
     pub(super) fn warn_of_namesakes(&self, warnings: &mut Warnings) {
-        if self.is_restore {
+        // Nobody reads those of a directory or a log-in, and each new User would cost a search of all rules.
+        if self.is_restore || matches!(self.revision.source(), Source::Scim | Source::SelfService) {
             return;
         }
         let mut warn = |object: &Object, warning: String| {

@@ -295,7 +295,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     });
     let (contents, proposal, knows_keys, left_alone) =
         checked.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
-    upgrade::check_for(&inner.store.replica, &proposal.writes).await?;
+    upgrade::check_restore(&inner.store.replica, &proposal.writes).await?;
     contents.ledger.check(inner, &contents.head).await?;
     let mut answer = RestoreBackupResponse {
         created_at: contents.head.created_at,
