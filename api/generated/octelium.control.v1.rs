@@ -733,7 +733,7 @@ pub struct Call {
     /// On whose behalf the caller has asked.
     #[prost(string, tag = "8")]
     pub end_user: ::prost::alloc::string::String,
-    /// The Group that pays.
+    /// The Group that pays, or `team:NAME`.
     #[prost(string, tag = "9")]
     pub payer: ::prost::alloc::string::String,
     /// The model that has answered, by the provider's name for it.

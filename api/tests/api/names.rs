@@ -25,7 +25,7 @@ fn texts() -> BTreeMap<String, Option<TextClass>> {
     let mut fields = BTreeMap::new();
     for resource in Kind::ALL.iter().map(|kind| kind.descriptor()) {
         for field in ["spec", "data"].into_iter().filter_map(|name| resource.get_field_by_name(name)) {
-            walk(field.kind().as_message().unwrap(), &mut fields);
+            walk(field.kind().as_message().expect("the schema has it"), &mut fields);
         }
     }
     fields.retain(|_, field| field.kind() == Type::String || field.is_map());

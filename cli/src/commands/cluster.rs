@@ -289,6 +289,7 @@ fn document(cluster: &Nodes) -> Value {
             "silentMilliseconds": node.silent_milliseconds,
             "appliedIndex": node.applied_index,
             "version": node.version,
+        "level": node.level,
             "upSeconds": node.up_seconds,
             "isHeard": node.is_heard,
             "isReady": node.is_ready,
@@ -296,7 +297,7 @@ fn document(cluster: &Nodes) -> Value {
             "clockSkewMilliseconds": node.clock_skew_milliseconds,
         })
     });
-    json!({ "nodes": nodes.collect::<Vec<_>>(), "warning": cluster.warning })
+    json!({ "nodes": nodes.collect::<Vec<_>>(), "level": cluster.level, "warning": cluster.warning })
 }
 
 #[cfg(test)]
