@@ -384,7 +384,7 @@ mod tests {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_900);
         assert_eq!(
             cells(&session.into(), false, &site("x.org", "10.0.0.1", 443), now),
-            ["", "ann", "CLIENTLESS (Browser)", "100s", "", "ACTIVE", "", "", "", ""]
+            ["", "ann", "CLIENTLESS (Browser)", "100s", "", "ACTIVE", "", "", "", "", ""]
         );
     }
 }

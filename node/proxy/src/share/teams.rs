@@ -6,8 +6,6 @@ use std::borrow::Cow;
 use octelium_actors::{router::Route, sessions::SessionEntry};
 use octelium_plugins::rate_limit::sharer;
 
-use crate::plugins;
-
 /// The team that a Service belongs to.
 #[inline]
 pub(crate) fn service_team(route: &Route) -> Option<&str> {
@@ -28,5 +26,6 @@ pub(crate) fn guest_team<'s>(route: &Route, session: Option<&'s SessionEntry>) -
 
 /// Who uses a part of a Service's share: another team as a whole, or else a User or an address.
 pub(crate) fn caller_at<'s>(route: &Route, session: Option<&'s SessionEntry>, address: &str) -> Cow<'s, str> {
-    guest_team(route, session).map_or_else(|| sharer(session.map(plugins::caller), address), Cow::from)
+    let known = guest_team(route, session).or_else(|| Some(&session?.principal.user().uid));
+    known.map_or_else(|| sharer(None, address), Cow::from)
 }

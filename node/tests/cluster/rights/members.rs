@@ -112,4 +112,8 @@ async fn a_key_needs_its_makers_approvals_or_is_not_made() {
         cluster.api.apply(&[shop(&format!("!({lead}) || {refund}"))]).await;
         key(ann, "other.payments", json!({})).await.unwrap();
     }
+
+    cluster.api.apply(&[service("maps", &teams.search.url(), only(&[rule("DENY", lead)]))]).await;
+    let warnings = teams.permit(json!({ "sharedServices": [{ "name": "maps" }] })).await;
+    assert!(warnings[0].contains("restricts `ann` there, but not the key `ci.payments`"), "{warnings:?}");
 }

@@ -1,7 +1,8 @@
 //! Warnings about shares that give a team more than the Service's rules give anybody, or less than it needs.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
+use octelium_actors::sessions::{Maker, table::user_of};
 use octelium_api::{
     Kind, Object,
     core::{namespace::spec::team::SharedService, service::spec::Mode},
@@ -9,10 +10,13 @@ use octelium_api::{
     team::Team,
     validate,
 };
-use octelium_policy::{Context, OpenApiField, Origin, OwnedRequest, Policy, Prospect, Unknown, Value};
+use octelium_consensus::Stored;
+use octelium_policy::{Context, OpenApiField, Origin, OwnedRequest, Policy, Prospect, Restrictions, Unknown, Value};
 
 use super::{Id, Plan};
 
+/// How many of a team's keys are compared with their makers at a new share.
+const KEYS_MAX: usize = 1000;
 /// All but the listed name may be anything.
 const UNKNOWN: [&str; 14] = [
     "others",
@@ -52,10 +56,43 @@ impl Plan {
                 };
                 let policies = policies.entry(service.uid()).or_insert_with(|| self.own_policies(service));
                 let problems = misfit(share, service, policies).into_iter().chain(unshared_apis(team, service));
+                let problems = problems.chain(self.escaping_key(team, service, policies));
                 found.push((id, problems.map(|problem| format!("{place}: {problem}")).collect()));
             }
         }
         found
+    }
+
+    /// A key was compared with its maker only at the Services that were shared when its token was made.
+    fn escaping_key(&self, team: Team<'_>, service: &Object, own: &[Policy]) -> Option<String> {
+        self.state.team(team.name).filter(|before| before.share(service.name()).is_none())?;
+        let namespace = self.by_name(Kind::Namespace, name::split_service(service.name()).1)?;
+        let above = self.list(Kind::ClusterConfig).chain([namespace]);
+        let above: Vec<_> = above.flat_map(|object| self.own_policies(object)).collect();
+        let (cache, [of_service, of_namespace]) = (Arc::default(), [service, namespace].map(Value::from_object));
+        let entry = |user: &Arc<Stored>| user_of(&self.state, Arc::clone(&cache), user);
+        self.state.in_namespace(Kind::Credential, team.name).take(KEYS_MAX).find_map(|key| {
+        let Object::Credential(credential) = &key.object else { return None };
+        let user = entry(self.state.by_name(Kind::User, &credential.spec.as_ref()?.user)?)?;
+        let maker = entry(self.state.get(Kind::User, &Maker::all_of(&self.state, &key.object)?.last()?.uid)?)?;
+        // The policies of a team's User are the team's own, or deny what wasn't shared.
+        let [of_maker, of_key] = [&maker, &user].map(|caller| {
+            let attached = caller.policies.iter().filter(|_| caller.team().is_none()).map(AsRef::as_ref);
+            let ctx = Context {
+                user: Some(&caller.user),
+                groups: Some(&caller.groups),
+                service: Some(&of_service),
+                namespace: Some(&of_namespace),
+                ..Context::new(self.now.unix_nanos())
+            };
+            Restrictions::of(&own.iter().chain(&above).chain(attached).collect::<Vec<_>>(), ctx)
+        });
+        of_maker.escaped_by(&of_key).filter(|_| !of_key.is_shut_out())?;
+        Some(format!(
+            "a rule restricts `{}` there, but not the key `{}` that they have made; have someone else rotate their keys",
+            maker.reference.name, key.object.name(),
+        ))
+    })
     }
 
     fn own_policies(&self, service: &Object) -> Vec<Policy> {

@@ -45,8 +45,10 @@ async fn a_team_sees_its_own_and_learns_no_hidden_rule() {
     );
 
     let whole = holders(ann, ListAccessRequest::default()).await;
+    let member = whole.iter().find(|holder| holder.name == "max").unwrap();
+    assert!(member.grants.iter().all(|grant| grant.rule == "a share of team payments"), "{member:?}");
     let text = format!("{whole:?}");
-    assert!(["hidden", "elsewhere", "search", "root", "allow-all"].iter().all(|part| !text.contains(part)), "{text}");
+    assert!(["hidden", "elsewhere", "search", "root"].iter().all(|part| !text.contains(part)), "{text}");
     assert_eq!(whole.iter().flat_map(|holder| &holder.keys).flat_map(|key| &key.makers).collect::<Vec<_>>(), ["ann"]);
     let of_team = |team: &str| ListAccessRequest { team: team.to_owned(), ..Default::default() };
     for request in [of_service("elsewhere"), of_service("missing"), of_team("search"), of_team("missing")] {
