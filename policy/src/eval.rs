@@ -35,7 +35,7 @@ impl<'a, 'b> Interpreter<'a, 'b> {
             Expr::Const(value) => Ok(Val::Ref(value)),
             Expr::Local(slot) => Ok(self.locals[usize::from(*slot)].clone()),
             Expr::Access(access) => self.input.read(access, self.budget),
-            Expr::Select(of, name) => select(self.eval(of)?, name),
+            Expr::Select(of, name) => select(self.eval(of)?, name).map_err(|error| self.or_withheld(error, of, name)),
             Expr::Index(of, key) => self.index(of, key),
             Expr::Conditional(parts) => {
                 let [condition, yes, no] = &**parts;
@@ -220,18 +220,37 @@ impl<'a, 'b> Interpreter<'a, 'b> {
         let operand = self.eval(&has.operand)?;
         match operand.view() {
             View::Map(map) => match (map.get(&has.name), &has.unset) {
-                (None, _) if let Expr::Access(access) = &has.operand => {
-                    match self.input.or_withheld(EvalError::Missing, access, &[&*has.name]) {
-                        EvalError::Missing => Ok(false),
-                        withheld => Err(withheld),
-                    }
-                }
-                (None, _) => Ok(false),
+                (None, _) => match self.or_withheld(EvalError::Missing, &has.operand, &has.name) {
+                    EvalError::Missing => Ok(false),
+                    withheld => Err(withheld),
+                },
                 (Some(_), None) => Ok(true),
                 (Some(value), Some(unset)) => Ok(!equal(value.view(), unset.view(), self.budget)?),
             },
             View::Null => Err(EvalError::Missing),
             _ => Err(EvalError::Overload("has")),
+        }
+    }
+
+    /// What becomes of an error in reading `of.name`, see [`Input::or_withheld`].
+    #[cold]
+    fn or_withheld(&self, error: EvalError, mut of: &'a Expr, name: &'a str) -> EvalError {
+        if error != EvalError::Missing || self.input.ctx.team.is_none() {
+            return error;
+        }
+        let mut path = vec![name];
+        while let Expr::Select(outer, member) = of {
+            path.insert(0, &**member);
+            of = &**outer;
+        }
+        match of {
+            Expr::Access(access) => self.input.or_withheld(error, access, &path),
+            Expr::Local(slot) => match &self.locals[usize::from(*slot)] {
+                Val::Ref(value) => self.input.missing_in(value, &path),
+                Val::Own(value) => self.input.missing_in(value, &path),
+                Val::Str(_) => error,
+            },
+            _ => error,
         }
     }
 

@@ -4,7 +4,10 @@
 //! requests pass. Of a caller, it is [who they are and how they have logged in](SHOWN), but not their rules, tokens, identities
 //! at providers or other work.
 
-use std::{cell::OnceCell, sync::LazyLock};
+use std::{
+    cell::OnceCell,
+    sync::{Arc, LazyLock},
+};
 
 use crate::{
     Context, EvalError, Subject, Value,
@@ -84,6 +87,18 @@ impl Input<'_> {
         match foreign.is_some_and(|subject| !shown(subject.value()).any(is_on_the_way)) {
             true => EvalError::Invalid("a team's rules can read this field only of the team's own Users"),
             false => error,
+        }
+    }
+
+    /// The same for a `path` that is missing in a variable, which may hold one of `ctx.groups`.
+    pub(crate) fn missing_in(self, variable: &Value, path: &[&str]) -> EvalError {
+        let groups = self.ctx.groups.filter(|_| self.attrs.is_some()).map(|groups| self.ctx.value_of(groups));
+        let (Value::Map(held), Some(Value::List(groups))) = (variable, groups) else { return EvalError::Missing };
+        let is_group = groups.iter().any(|group| matches!(group, Value::Map(group) if Arc::ptr_eq(group, held)));
+        let is_on_the_way = |shown: &[&str]| shown.iter().zip(path).all(|(one, other)| one == other);
+        match is_group && !shown(variable).any(is_on_the_way) {
+            true => EvalError::Invalid("a team's rules can't read this field of a Group"),
+            false => EvalError::Missing,
         }
     }
 }

@@ -158,7 +158,8 @@ async fn whatever_a_team_writes_sees_the_same_part_of_other_callers() {
     let rego = json!({ "effect": "DENY", "condition": { "opa": { "inline": module } } });
     let cel = rule("DENY", "ctx.request.http.path == '/cel' && has(ctx.user.spec.session)");
     let absent = rule("DENY", "ctx.user.spec.attrs.contractor == true");
-    let rules = inline(&[spy("/team"), rego, cel, absent, rule("ALLOW", "true")]);
+    let group = rule("DENY", "ctx.request.http.path == '/group' && ctx.groups.exists(g, has(g.spec.authorization))");
+    let rules = inline(&[spy("/team"), rego, cel, group, absent, rule("ALLOW", "true")]);
     ann.apply(&[teams.orders(json!({ "config": { "http": http }, "authorization": rules }))]).await;
 
     let hidden = inline(&[rule("DENY", "ctx.request.http.path == '/canary'")]);
@@ -187,6 +188,7 @@ async fn whatever_a_team_writes_sees_the_same_part_of_other_callers() {
         assert_eq!([status("/cluster").await, status("/team").await], [403, if is_own { 403 } else { 200 }]);
         // A DENY rule on what is withheld fails closed.
         assert_eq!([status("/cel").await, status("/rego").await], [if is_own { 200 } else { 403 }; 2]);
+        assert_eq!(status("/group").await, if token == teams.tokens[1] { 403 } else { 200 });
         assert_eq!(status("/").await, 200);
         let (seen, processed) = (teams.payments.seen().pop().unwrap(), std::mem::take(&mut *processed.lock().unwrap()));
         for text in [seen.header("x-cel").unwrap(), seen.header("x-lua").unwrap(), &processed] {
