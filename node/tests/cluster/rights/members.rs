@@ -116,4 +116,9 @@ async fn a_key_needs_its_makers_approvals_or_is_not_made() {
     cluster.api.apply(&[service("maps", &teams.search.url(), only(&[rule("DENY", lead)]))]).await;
     let warnings = teams.permit(json!({ "sharedServices": [{ "name": "maps" }] })).await;
     assert!(warnings[0].contains("restricts `ann` there, but not the key `ci.payments`"), "{warnings:?}");
+
+    teams.permit(json!({})).await;
+    let at_home = rule("DENY", &format!("{lead} && ctx.namespace.metadata.name == 'payments'"));
+    cluster.api.apply(&[resource("ClusterConfig", "default", json!({ "authorization": inline(&[at_home]) }))]).await;
+    denied(key(ann, "early.payments", json!({})).await, "restricts you at the team's Services");
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use octelium_actors::{
     context_of,
     plans::policies_of,
+    policies::PolicyCache,
     router::Route,
     sessions::{SessionEntry, table::assumed},
 };
 use octelium_api::{Kind, Object, name};
 use octelium_consensus::{State, state::Term};
-use octelium_policy::{Context, Policy, Restrictions, RuleId, Unknown};
+use octelium_policy::{Context, Policy, Restrictions, RuleId, Subject, Unknown, Value};
 use tonic::Code;
 
 use super::{FORBIDDEN, Rights, UNKNOWN_CALL};
@@ -30,18 +31,18 @@ impl Rights {
         let routes = store.views.routes.load();
         let has_role = state.teams_with(Term::TeamUser(user.name())).next().is_some();
         let served = shared.chain(own).filter_map(|it| routes.route(&name::hosts(it, &store.domain).private_fqdn));
-        for route in served.chain(routes.api.iter().filter(|_| has_role)) {
-            if let Some(rule) = escaped(route, team.name, [&maker, &key], caller.now.unix_nanos()) {
-                let message = format!(
-                    "the key could do more than you: {} restricts you at Service `{}`, but not User `{}`; ask an owner for whom it doesn't hold",
-                    of_rule(&rule),
-                    route.reference.name,
-                    user.name(),
-                );
-                return Err(Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) });
-            }
-        }
-        Ok(())
+        let (sessions, now) = ([&*maker, &*key], caller.now.unix_nanos());
+        let at_route = served.chain(routes.api.iter().filter(|_| has_role)).find_map(|route| {
+            Some((escaped(route, team.name, sessions, now)?, format!("Service `{}`", route.reference.name)))
+        });
+        let later = || Some((escaped_later(state, team.name, sessions, now)?, "the team's Services".to_owned()));
+        let Some((rule, place)) = at_route.or_else(later) else { return Ok(()) };
+        let message = format!(
+            "the key could do more than you: {} restricts you at {place}, but not User `{}`; ask an owner for whom it doesn't hold",
+            of_rule(&rule),
+            user.name(),
+        );
+        Err(Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) })
     }
 }
 
@@ -60,4 +61,29 @@ fn escaped(route: &Route, team: &str, sessions: [&SessionEntry; 2], now_unix_nan
     let all: Vec<_> = authors.map(restrictions).collect();
     let is_shut_out = all.iter().any(|[_, key]| key.is_shut_out());
     all.iter().find_map(|[maker, key]| maker.escaped_by(key)).filter(|_| !is_shut_out)
+}
+
+/// The same at a Service that the team may create after the key.
+fn escaped_later(state: &State, team: &str, sessions: [&SessionEntry; 2], now_unix_nanos: i64) -> Option<Arc<RuleId>> {
+    let (namespace, cache) = (state.by_name(Kind::Namespace, team)?, PolicyCache::default());
+    let above = state.list(Kind::ClusterConfig).chain([namespace]).map(|stored| &stored.object).flat_map(|it| {
+        cache.collect(state, it.attached_policies(), it.inline_policies(), &it.reference(), None).policies
+    });
+    let (above, namespace) = (Vec::from_iter(above), Value::from_object(&namespace.object));
+    let service = Value::map([("metadata", Value::map([("name", Value::String(format!("*.{team}").into()))]))]);
+    let [maker, key] = sessions.map(|session| {
+        let all = above.iter().chain(&session.user.policies).chain(&session.policies);
+        let policies: Vec<&Policy> = all.filter(|policy| policy.team().is_none()).map(AsRef::as_ref).collect();
+        let context = Context {
+            session: Some(&session.session),
+            user: Some(&session.user.user),
+            groups: Some(&session.user.groups),
+            device: session.device.as_ref().map(|it| &it.device as &dyn Subject),
+            service: Some(&service),
+            namespace: Some(&namespace),
+            ..Context::new(now_unix_nanos)
+        };
+        Restrictions::of(&policies, context)
+    });
+    maker.escaped_by(&key).filter(|_| !key.is_shut_out())
 }
