@@ -20746,7 +20746,7 @@ pub mod budget {
                 /// Name of an API key or another Credential, which needn't exist yet.
                 #[prost(string, tag = "3")]
                 Key(::prost::alloc::string::String),
-                /// Name of a team's Namespace. The requests of its Users count, and those to its Services. Since level 9.
+                /// Name of a team's Namespace. The requests that the team pays for count. Since level 9.
                 #[prost(string, tag = "4")]
                 Team(::prost::alloc::string::String),
             }

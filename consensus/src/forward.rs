@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use octelium_api::{budget::readable_key, level::Level};
+use octelium_api::level::Level;
 use openraft::{
     BasicNode, ReadPolicy,
     async_runtime::WatchReceiver,
@@ -128,10 +128,7 @@ impl Replica {
     /// [`Error::Members`] if a member isn't known to read it, and nothing was written. Else as [`Self::request_leases`].
     pub async fn account(&self, mut accounting: Accounting) -> Result<Outcome, Error> {
         self.check_level(Level::ACCOUNTING).await?;
-        if let Accounting::Budgets(request) = &accounting
-            && (request.rows.iter().any(|row| row.labels.has_uids())
-                || request.reports.iter().any(|report| readable_key(&report.name.key) != report.name.key))
-        {
+        if matches!(&accounting, Accounting::Budgets(request) if request.node.is_some()) {
             self.allow_ledger_uids().await?;
         }
         if let Accounting::Budgets(request) = &mut accounting

@@ -3,7 +3,7 @@
 //! An older node can't read the entry that records it, so it never applies what follows.
 
 use futures_util::{FutureExt, future::BoxFuture};
-use octelium_api::level::Level;
+use octelium_api::{Kind, budget::ledger_uid, level::Level};
 
 use crate::{
     command::{Command, Write},
@@ -76,12 +76,17 @@ impl Replica {
         self.state().level() >= level || self.members_below(level).iter().all(|member| member.id == self.node_id())
     }
 
-    /// Raises the level for usage with uids, if all members know it. Otherwise `apply` drops them.
+    /// Raises the level for usage with uids, if there can be any and all members know it. Otherwise `apply` drops them.
     ///
     /// # Errors
     /// If the cluster has no leader.
     pub async fn allow_ledger_uids(&self) -> Result<(), Error> {
-        self.try_require(Level::MEMBERS).await.map(drop)
+        let state = self.state();
+        let has_uids = |kind| state.list(kind).any(|stored| !ledger_uid(&stored.object).is_empty());
+        if state.level() < Level::MEMBERS && [Kind::Namespace, Kind::User, Kind::Credential].into_iter().any(has_uids) {
+            self.try_require(Level::MEMBERS).await?;
+        }
+        Ok(())
     }
 
     /// The leader does this as a change of the members, so that no node is added between the check and the entry.

@@ -165,7 +165,7 @@ async fn nobody_overwrites_what_they_have_not_seen() {
 
     // A lock changes only the status.
     let r#ref = Some(ObjectReference { name: "bot.payments".to_owned(), ..Default::default() });
-    api.control().set_lock(SetLockRequest { kind: "User".to_owned(), r#ref, is_locked: true }).await.unwrap();
+    teams.ann.control().set_lock(SetLockRequest { kind: "User".to_owned(), r#ref, is_locked: true }).await.unwrap();
     assert_page(&apply(&ann, &hers).await, 200, &["User bot.payments updated"]);
     let conflict = apply(&admin, &his).await;
     assert_page(&conflict, 409, &["was changed by ann meanwhile", "+   description: By Ann"]);
