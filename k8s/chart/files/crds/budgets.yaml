@@ -98,8 +98,8 @@ spec:
                     type: string
                   team:
                     description: >-
-                      Name of a team's Namespace. The requests of its Users count, and those to its
-                      Services. Since level 9.
+                      Name of a team's Namespace. The requests that the team pays for count. Since
+                      level 9.
                     nullable: true
                     type: string
                   user:

@@ -787,6 +787,10 @@ spec:
                 description: Policies for every request to any Service and to the API.
                 nullable: true
                 properties:
+                  explicitAdministrators:
+                    description: "Only ALLOW rules that name the control API let anybody administer. Default: false. Since level 14."
+                    nullable: true
+                    type: boolean
                   inlinePolicies:
                     description: Policies written here, for nobody else. At most 100.
                     items:

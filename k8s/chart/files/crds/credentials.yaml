@@ -332,6 +332,10 @@ spec:
                 - CLIENTLESS
                 nullable: true
                 type: string
+              team:
+                description: "API_KEY only: the one team that the key works for, and that pays. The key reaches only that team's own and shared Services, and only while its User is a member. It administers at most that team. Default: all of the User's teams. Since level 14."
+                nullable: true
+                type: string
               type:
                 description: What its token is. Required; can't be changed.
                 enum:
@@ -347,6 +351,10 @@ spec:
                 description: Name of the User it belongs to. Required; can't be changed.
                 nullable: true
                 type: string
+              withoutRoles:
+                description: "API_KEY only: the key has none of its User's roles, so it administers neither a team nor the cluster. Default: false. Since level 14."
+                nullable: true
+                type: boolean
             type: object
             x-kubernetes-preserve-unknown-fields: true
           status:

@@ -361,6 +361,28 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     nullable: true
                     type: array
+                  members:
+                    description: >-
+                      They reach `sharedServices`, and the team pays for their calls there. Owners
+                      are members too. Since level 14.
+                    nullable: true
+                    properties:
+                      groups:
+                        description: Names of Groups that exist. At most 100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      users:
+                        description: >-
+                          Names of Users, which needn't exist yet, and belong to no other team. At most
+                          100.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   owners:
                     description: They may read and change the team's resources.
                     nullable: true
@@ -415,6 +437,18 @@ spec:
                           description: Name of the Service. Required.
                           nullable: true
                           type: string
+                        operations:
+                          description: "The operations of its OpenAPI document that they may call. A name may end with `*`. At most 32. Default: all. Since level 14."
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
+                        tools:
+                          description: "The tools that they may call, by the names that clients see. A name may end with `*`. At most 32. With it, they get no prompts or resources. Default: all. Since level 14."
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     nullable: true

@@ -56,6 +56,8 @@ spec:
                   - EXPORT_FAILING
                   - APPROVAL_PENDING
                   - TOOL_CHANGED
+                  - ACCIDENTAL_ADMINISTRATOR
+                  - KEY_MAKER_LEFT
                   type: string
                 nullable: true
                 type: array

@@ -3,8 +3,8 @@ OPENAI_API_KEY=not-a-real-key ANTHROPIC_API_KEY=not-a-real-key SLACK_WEBHOOK_URL
 upstream 8000
 background is_listening 'python3 /repository/node/tests/book/model.py 8001'
 # after: octelium-node test
-is_caught models.yaml 's/ && ctx.request.llm.model == "fast"//'
-is_caught models.yaml 's/"research" in ctx.user.spec.groups/true/'
+is_caught teams.yaml '/members: {groups: \[support\]}/d'
+is_caught teams.yaml 's/members: {groups: \[research/&, support/'
 is_caught models.yaml 's/maxCost > /maxCost > 100.0 * /'
 is_caught teams.yaml 's/models: \[fast\]/models: [fast, smart]/'
 is_caught teams.yaml 's/models: \[fast, smart\]/models: [fast]/'

@@ -175,7 +175,7 @@ async fn whatever_a_team_writes_sees_the_same_part_of_other_callers() {
     ];
     cluster.api.apply(&documents).await;
     let bot = async |owner: &Api, name: &str| {
-        let token = key(owner, name, json!({ "authorization": hidden })).await.unwrap();
+        let token = key(&cluster.api, name, json!({ "authorization": hidden })).await.unwrap();
         owner.apply(&[resource("User", name, json!({ "type": "WORKLOAD", "authorization": hidden }))]).await;
         token
     };
