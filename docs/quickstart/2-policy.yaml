@@ -7,7 +7,8 @@ spec:
   - name: developers
     effect: ALLOW
     condition:
-      match: '"developers" in ctx.user.spec.groups'
+      # Without the second term, listing this Policy on a User, Group or key would make developers administrators.
+      match: '"developers" in ctx.user.spec.groups && ctx.namespace.metadata.name != "octelium-api"'
   - name: nobody-deletes
     effect: DENY
     condition:
