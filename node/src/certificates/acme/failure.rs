@@ -74,7 +74,9 @@ impl From<Error> for Failure {
                     "accountDoesNotExist" => Cause::NoAccount,
                     _ => Cause::Refused,
                 };
-                let may_be_stale = cause == Cause::NoAccount || type_of(&problem) == "orderNotReady";
+                // The library sends a request with three nonces in a row, which a short fault of the CA outlasts.
+                let may_be_stale =
+                    cause == Cause::NoAccount || matches!(type_of(&problem), "orderNotReady" | "badNonce");
                 Self { may_be_stale, ..Self::new(cause, format!("the CA says: {}", describe(&problem))) }
             }
             // The transport's failures come back so.

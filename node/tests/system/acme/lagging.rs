@@ -18,6 +18,8 @@ use crate::support::{
 };
 
 const ISSUED_AFTER: Duration = Duration::from_secs(2);
+/// More than the library retries by itself.
+const BAD_NONCES: usize = 4;
 
 struct Ca {
     authority: Authority,
@@ -47,6 +49,7 @@ impl Ca {
             "/finalize" if is_first => return problem("403 Forbidden", "orderNotReady"),
             "/order" if is_first => return problem("404 Not Found", "malformed"),
             "/chain" if is_first => return answer("404 Not Found", &[], ""),
+            "/chain" if self.times("/chain").len() <= 1 + BAD_NONCES => return problem("400 Bad Request", "badNonce"),
             "/dir" => {
                 json!({ "newNonce": url("nonce"), "newAccount": url("account"), "newOrder": url("new") }).to_string()
             }
@@ -67,7 +70,7 @@ fn member(json: &[u8], name: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_order_outlasts_stale_responses_and_is_polled_when_the_ca_says() {
+async fn an_order_outlasts_stale_responses_and_bad_nonces_and_is_polled_when_the_ca_says() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let ca = Arc::new(Mutex::new(Ca { authority: Authority::new(), requests: Vec::new(), chain: None }));
     let (shared, https, directory) = (ca.clone(), Authority::new(), tempfile::tempdir().unwrap());
@@ -77,7 +80,8 @@ async fn an_order_outlasts_stale_responses_and_is_polled_when_the_ca_says() {
     let acme = json!({ "agreeToTerms": true, "directoryURL": url, "tls": { "trustedCAs": [https.pem] } });
     api.apply(&[resource("ClusterConfig", "default", json!({ "acme": acme }))]).await;
 
-    row(&api, DOMAIN, is(State::Valid)).await;
+    let ended = row(&api, DOMAIN, |row| is(State::Valid)(row) || is(State::Failing)(row)).await;
+    assert_eq!(ended.state(), State::Valid, "{ended:?}");
     let ca = ca.lock();
     assert_eq!(["/account", "/new"].map(|path| ca.times(path).len()), [1, 2], "one account and one order");
     assert!(ca.times("/order")[2] - ca.times("/finalize")[1] >= ISSUED_AFTER);

@@ -135,7 +135,8 @@ impl Pebble {
         let mut pebble = command(pebble, "pebble.log");
         pebble.args(["-strict", "-config=pebble.json", &format!("-dnsserver={}", options.dns.unwrap_or(dns))]);
         pebble.env("PEBBLE_VA_NOSLEEP", "1").env("PEBBLE_AUTHZREUSE", "0");
-        pebble.env("PEBBLE_WFE_NONCEREJECT", if options.rejects_nonces { "100" } else { "5" });
+        // By default, it rejects some at random.
+        pebble.env("PEBBLE_WFE_NONCEREJECT", if options.rejects_nonces { "100" } else { "0" });
         let children = [dns_server.spawn().unwrap(), pebble.spawn().unwrap()];
         for address in [listen, management, dns, dns_management] {
             listening(address).await;
