@@ -31,9 +31,9 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use octelium_consensus::State;
+use octelium_consensus::{Freshness, State};
 pub use subject::context_of;
 use tokio::sync::watch;
 
@@ -71,6 +71,10 @@ pub struct Views {
     pub cache: Arc<cache::Store>,
     /// Opens the tables of prices for `routes`.
     pub sealing: Option<Arc<octelium_consensus::SealingKey>>,
+    /// When a quorum last confirmed the state behind these views.
+    pub freshness: Freshness,
+    /// `viewAgeMax`: how long they may serve after that.
+    pub age_max: Duration,
 }
 
 impl Views {
@@ -92,6 +96,8 @@ impl Views {
             peers: Arc::default(),
             cache: Arc::new(cache::Store::new(cache::Store::BYTES_DEFAULT)),
             sealing: None,
+            freshness: Freshness::default(),
+            age_max: Duration::ZERO,
         }
     }
 

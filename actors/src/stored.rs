@@ -9,7 +9,7 @@ use std::{cmp::Reverse, sync::Arc};
 
 use octelium_api::Kind;
 use octelium_consensus::{
-    Accounting, Command, Level, Outcome, Replica, SealingKey, State, Write,
+    Accounting, Command, Freshness, Level, Outcome, Replica, SealingKey, State, Write,
     seal::{bound, head},
     state::{budgets::BudgetRequest, keyspace},
 };
@@ -164,6 +164,8 @@ pub fn check_bounds(state: &State, prefix: &str, owner: &str) -> Result<(), Erro
 pub struct Records {
     /// The log.
     pub replica: Replica,
+    /// Without a quorum, reads go by this node's state.
+    pub freshness: Freshness,
     /// Seals and opens them.
     pub sealing: Arc<SealingKey>,
     /// The runtime that has the links to other nodes.
@@ -187,6 +189,14 @@ impl Records {
     /// A state with all that was acknowledged before.
     pub async fn newest(&self) -> Result<Arc<State>, Error> {
         self.call(async |replica| replica.confirm().await.map(|_| replica.state())).await
+    }
+
+    async fn readable(&self) -> Result<Arc<State>, Error> {
+        tokio::select! {
+            biased;
+            () = self.freshness.quorum_lost() => Ok(self.replica.state()),
+            newest = self.newest() => newest,
+        }
     }
 
     /// Returns `false` if the writes conflict.
@@ -237,12 +247,12 @@ impl Records {
 
     /// The owner's record with the provider's ID.
     pub async fn get(&self, kind: RecordKind, owner: &str, id: &str) -> Result<Option<Record>, Error> {
-        Ok(self.open(&*self.newest().await?, &kind.key(owner, id)).filter(|record: &Record| !record.is_presumed))
+        Ok(self.open(&*self.readable().await?, &kind.key(owner, id)).filter(|record: &Record| !record.is_presumed))
     }
 
     /// The owner's records at a Service, the newest first.
     pub async fn list(&self, kind: RecordKind, owner: &str, service: &str, unix: i64) -> Result<Vec<Record>, Error> {
-        let (state, prefix) = (self.newest().await?, kind.key(owner, ""));
+        let (state, prefix) = (self.readable().await?, kind.key(owner, ""));
         let mut all: Vec<Record> = state.key_names(&prefix).filter_map(|name| self.open(&state, name)).collect();
         all.retain(|record| record.origin.service == service && !record.is_presumed && !record.is_expired(unix));
         all.sort_by_key(|record| Reverse(record.created_unix_nanos));

@@ -2,6 +2,8 @@
 //!
 //! The time goes on while the machine sleeps, and counts from before the question was asked, as an answer says nothing about what came after that.
 
+pub(crate) mod stored;
+
 use std::{
     sync::{
         Arc,
@@ -10,12 +12,16 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior, sleep};
 
+use self::stored::Confirmation;
 use crate::{boot_time_ns, error::Error, replica::Replica};
 
 /// How often the replica is asked.
 pub const ASK_EVERY: Duration = Duration::from_millis(500);
+/// Another leader is found within this time.
+const LOST_AFTER: Duration = Duration::from_secs(5);
+const POLL_EVERY: Duration = Duration::from_millis(25);
 
 /// Clones share one reading. Reading it takes one atomic load and one look at the clock.
 #[derive(Clone, Default)]
@@ -25,10 +31,18 @@ pub struct Freshness(Arc<Inner>);
 struct Inner {
     /// By [`boot_time_ns`]; 0 if nothing was ever confirmed.
     confirmed: AtomicU64,
+    has_caught_up: AtomicBool,
     is_frozen: AtomicBool,
 }
 
 impl Freshness {
+    /// Goes on from the last confirmation that an earlier process stored, if the replica's state includes what it confirmed.
+    pub fn restore(replica: &Replica) -> Self {
+        let stored = Confirmation::load(replica.inner.directory.lock().path());
+        let asked = stored.filter(|stored| stored.index <= replica.state().index()).map_or(0, |stored| stored.asked);
+        Self(Arc::new(Inner { confirmed: AtomicU64::new(asked), ..Inner::default() }))
+    }
+
     /// Since when nothing was confirmed; [`Duration::MAX`] if nothing ever was.
     pub fn age(&self) -> Duration {
         match self.0.confirmed.load(Ordering::Acquire) {
@@ -37,11 +51,36 @@ impl Freshness {
         }
     }
 
+    /// Whether a quorum has answered this process. Until then, the state is the stored one, and [`Self::age`] that of the last process.
+    pub fn has_caught_up(&self) -> bool {
+        self.0.has_caught_up.load(Ordering::Acquire)
+    }
+
+    /// Waits for [`Self::has_caught_up`].
+    pub async fn caught_up(&self) {
+        while !self.has_caught_up() {
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Whether the quorum has been silent for longer than an election takes, or since the start.
+    pub fn is_quorum_lost(&self) -> bool {
+        !self.has_caught_up() || self.age() > LOST_AFTER
+    }
+
+    /// Waits for [`Self::is_quorum_lost`].
+    pub async fn quorum_lost(&self) {
+        while !self.is_quorum_lost() {
+            sleep(ASK_EVERY).await;
+        }
+    }
+
     /// A question asked at `asked`, by [`boot_time_ns`], was answered by a quorum, or by a leader that had one since. An older answer changes
     /// nothing.
     pub fn confirmed(&self, asked: u64) {
         if !self.0.is_frozen.load(Ordering::Acquire) {
             self.0.confirmed.fetch_max(asked.max(1), Ordering::AcqRel);
+            self.0.has_caught_up.store(true, Ordering::Release);
         }
     }
 
@@ -51,8 +90,21 @@ impl Freshness {
     /// If there is no answer; what was known before grows older.
     pub async fn ask(&self, replica: &Replica) -> Result<(), Error> {
         let asked = boot_time_ns();
-        replica.confirm_now().await?;
+        let index = replica.confirm_now().await?;
+        // After an outage, the views may take a while to show what was revoked meanwhile.
+        if let Some(decided) = replica.inner.decided.get().filter(|_| self.is_quorum_lost()) {
+            let deadline = Instant::now() + LOST_AFTER;
+            while decided() < index {
+                if Instant::now() > deadline {
+                    return Err(Error::Behind { at: decided(), wanted: index });
+                }
+                sleep(POLL_EVERY).await;
+            }
+        }
         self.confirmed(asked);
+        if replica.inner.peers.is_some() {
+            replica.inner.storage.save_confirmation(Confirmation { asked, index });
+        }
         Ok(())
     }
 

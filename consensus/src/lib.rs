@@ -47,7 +47,7 @@ pub use error::Error;
 pub use freshness::Freshness;
 pub use group::{Member, Status, StatusError, drained_key, stopping_key};
 pub use log_clock::LogClock;
-pub use machine::boot_time_ns;
+pub use machine::{boot_id, boot_time_ns};
 pub use metrics::{GroupStatus, Metrics, Timed};
 pub use octelium_api::level::Level;
 pub use raft::LeaderId;

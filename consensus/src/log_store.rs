@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     error::Error,
+    freshness::stored::Confirmation,
     machine,
     raft::{Entry, LogId, TypeConfig, Vote},
 };
@@ -41,6 +42,7 @@ const JOBS_MAX: usize = 1_024;
 #[derive(Debug)]
 pub struct Shared {
     index: Mutex<Index>,
+    jobs: mpsc::WeakSender<Job>,
     /// Why the log can't be written any more.
     pub failed: watch::Sender<Option<String>>,
 }
@@ -68,8 +70,9 @@ pub struct Opened {
 pub fn open(disk: Disk, directory: &Path, lock: Arc<File>, segment_bytes: u64) -> Result<Opened, Error> {
     let recovered = recovery::recover(&disk, directory)?;
     let index = Index::new(recovered.vote, recovered.committed.last(), recovered.purged, recovered.slots);
-    let shared = Arc::new(Shared { index: Mutex::new(index), failed: watch::Sender::new(None) });
     let (sender, jobs) = mpsc::channel(JOBS_MAX);
+    let shared =
+        Arc::new(Shared { index: Mutex::new(index), jobs: sender.downgrade(), failed: watch::Sender::new(None) });
     let writer = Writer {
         disk,
         directory: PathBuf::from(directory),
@@ -85,6 +88,13 @@ pub fn open(disk: Disk, directory: &Path, lock: Arc<File>, segment_bytes: u64) -
 }
 
 impl Shared {
+    /// It is written after the commit index that it relies on. A writer that is far behind skips it.
+    pub fn save_confirmation(&self, confirmation: Confirmation) {
+        if let Some(jobs) = self.jobs.upgrade().filter(|jobs| jobs.capacity() > JOBS_MAX / 2) {
+            jobs.try_send(Job::Confirmed(confirmation)).ok();
+        }
+    }
+
     pub fn has_voted(&self) -> bool {
         self.index.lock().vote.is_some()
     }

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use octelium_api::level::Level;
 use openraft::{
     BasicNode, Config, ServerState, SnapshotPolicy,
@@ -28,6 +28,7 @@ use crate::{
     directory::Directory,
     disk_space,
     error::Error,
+    group::StatusError,
     log_clock::LogClock,
     log_store::{self, disk::Disk},
     machine,
@@ -151,7 +152,7 @@ pub(crate) struct Inner {
     snapshots: Snapshots,
     closed: AtomicBool,
     keeper: Mutex<Option<tokio::task::JoinHandle<()>>>,
-    directory: Mutex<Directory>,
+    pub directory: Mutex<Directory>,
     pub disk: Disk,
     writer: Mutex<Option<log_store::WriterHandle>>,
     lock: Arc<File>,
@@ -341,7 +342,7 @@ impl Replica {
                 Err(Error::NotLeader | Error::Behind { .. } | Error::Unknown) => {}
                 Err(error) => return Err(error),
             }
-            if *self.inner.is_reverted.borrow() {
+            if self.is_reverted() {
                 return Err(Error::Reverted);
             }
             self.announce_address().await;
@@ -357,6 +358,24 @@ impl Replica {
                 pause = Duration::from_secs(1);
             }
             tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Whether the leader says that this node lacks what it had acknowledged.
+    pub fn is_reverted(&self) -> bool {
+        *self.inner.is_reverted.borrow()
+    }
+
+    /// Whether a majority of the voters answers, even if none of them leads yet.
+    ///
+    /// # Errors
+    /// If one of them says that this node is no member.
+    pub async fn reaches_majority(&self) -> Result<bool, StatusError> {
+        let voters = self.known_members().into_iter().filter(|member| member.is_voter);
+        let answers = join_all(voters.map(async |voter| self.ask_status(&voter).await.err())).await;
+        match answers.iter().flatten().find(|error| matches!(error, StatusError::NotMember(_))) {
+            Some(refusal) => Err(refusal.clone()),
+            None => Ok(2 * answers.iter().flatten().count() < answers.len()),
         }
     }
 

@@ -81,6 +81,8 @@ pub struct ClusterStart {
     answer_pod: Option<AnswerPod>,
     monitor: Monitor,
     incarnation: Incarnation,
+    /// Whether the stored state has the CA that this node's files have.
+    has_current_ca: bool,
 }
 
 /// This node's part in the cluster; dropping it stops the server for other nodes.
@@ -174,12 +176,18 @@ impl ClusterStart {
             answer_pod,
             monitor,
             incarnation,
+            has_current_ca: false,
         }))
     }
 
     /// Whether this node joined an existing cluster.
     pub fn has_joined(&self) -> bool {
         self.identity.as_ref().is_some_and(|identity| identity.has_joined)
+    }
+
+    /// Whether this node could serve from what it stored, and no other node takes it for a copy.
+    pub fn may_serve_stored(&self) -> bool {
+        self.start != octelium_consensus::Start::Join && self.has_current_ca && !self.link.is_refused()
     }
 
     /// Tells the replica how to reach others.
@@ -235,6 +243,7 @@ impl ClusterStart {
                 let identity = Identity { has_joined, ..fresh };
                 self.link.open(&identity)?;
                 self.identity = Some(identity);
+                self.has_current_ca = true;
             }
             Ok(None) => {} // The cluster's keys aren't here yet.
             Err(error) => tracing::warn!(error = %format!("{error:#}"), "the old certificate is used for now"),
@@ -251,7 +260,7 @@ impl ClusterStart {
         .map(Some)
     }
 
-    /// Makes this node a full member, once its replica is ready: with a new certificate, and able to admit other nodes.
+    /// Makes this node a full member: with a new certificate, and able to admit other nodes.
     ///
     /// # Errors
     /// If the cluster's keys can't be made or opened.
@@ -278,15 +287,7 @@ impl ClusterStart {
                 &self.monitor,
             )?,
         };
-        // Its address may have changed since its last start.
-        replica.add_member(node, &self.address).await.context("telling the cluster where this node is")?;
         let cluster = identity.cluster;
-        // The leader renews these keys later. Without the first ones there is no gossip yet, but the node can serve.
-        if control.gossip_keys().is_empty()
-            && let Err(error) = control.renew_gossip_keys().await
-        {
-            tracing::warn!(%error, "the gossip keys can't be created now");
-        }
         let join_token_issuer = JoinTokenIssuer {
             join_handler: JoinHandler { control: control.clone(), cluster },
             address: self.address.clone(),
@@ -306,6 +307,26 @@ impl ClusterStart {
 }
 
 impl Membership {
+    /// Tells the cluster where this node is, which may have changed since its last start.
+    ///
+    /// # Errors
+    /// If no leader takes that.
+    pub async fn announce(&self, replica: &Replica, control: &Control) -> Result<()> {
+        replica.add_member(replica.node_id(), &self.address).await.context("telling the cluster where this node is")?;
+        // The leader renews these keys later. Without the first ones there is no gossip yet, but the node can serve.
+        if control.gossip_keys().is_empty()
+            && let Err(error) = control.renew_gossip_keys().await
+        {
+            tracing::warn!(%error, "the gossip keys can't be created now");
+        }
+        Ok(())
+    }
+
+    /// As [`ClusterStart::refuse`].
+    pub fn refuse(&self) {
+        self.incarnation.mark_refused(&self.data_dir);
+    }
+
     /// Resolves if others hear another process with this node's id.
     pub async fn duplicate_node(&self) {
         self.link.duplicate_node().await;

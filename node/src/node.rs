@@ -2,6 +2,7 @@
 
 mod authorities;
 mod background;
+mod catch_up;
 mod claim;
 mod control_plane;
 mod quorum;
@@ -118,9 +119,6 @@ impl Node {
         tasks.restarting("key_uses", control.clone(), Control::record_key_uses);
         tasks.restarting("issuer_keys", control.logins(), |logins| logins.watch_issuer_keys());
         tasks.restarting("login_rechecks", control.logins(), |logins| logins.run_rechecks());
-        tasks.restarting("view_age", (freshness.clone(), replica.clone()), |(freshness, replica)| {
-            freshness.keep(replica)
-        });
         tasks.restarting(
             "slots",
             (sources.views.slots.clone(), replica.clone(), freshness.clone()),
@@ -170,6 +168,9 @@ impl Node {
             () = self.duplicate_node() => cluster::DUPLICATE_NODE.to_owned(),
             restart = watch_pod(self.pod.as_deref(), &self.replica, &self.served) => return restart,
         };
+        if let Some(membership) = self.membership.as_ref().filter(|_| self.replica.is_reverted()) {
+            membership.refuse();
+        }
         anyhow!("the node can't go on: {reason}")
     }
 

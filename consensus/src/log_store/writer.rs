@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     durable,
+    freshness::stored::Confirmation,
     raft::{LogId, TypeConfig, Vote},
     vote::{self, Committed},
 };
@@ -47,6 +48,7 @@ pub enum Job {
     },
     /// Written when the appends before it are durable; nobody waits.
     Committed(LogId),
+    Confirmed(Confirmation),
 }
 
 pub struct Writer {
@@ -109,6 +111,8 @@ impl Writer {
                 Job::Purge { upto, reply } => self.answer("purge the log", reply, |this| this.purge(upto)),
                 Job::Vote { vote, reply } => self.answer("save the vote", reply, |this| this.vote(vote)),
                 Job::Committed(log_id) => self.commit(log_id),
+                // If this fails, the next start only takes its state for older than it is.
+                Job::Confirmed(confirmation) => drop(confirmation.save(&self.directory)),
             }
         }
     }

@@ -122,6 +122,13 @@ impl TlsLink {
         self.is_duplicate.subscribe().wait_for(|is_duplicate| *is_duplicate).await.ok();
     }
 
+    /// Whether the last answer was that another process with this node's id is heard.
+    pub fn is_refused(&self) -> bool {
+        let since = *self.refused.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        // Later than this, the nodes that refused it have gone.
+        since.is_some_and(|since| since.elapsed() < 2 * REFUSED_MAX)
+    }
+
     /// Uses this certificate for new connections; existing ones stay. If the authorities have changed, they only finish their requests.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use octelium_proxy::{
     rehearsal::Offline,
 };
 
-use super::{authorities::Authorities, claim::Claimed, replicate::Replicated};
+use super::{authorities::Authorities, catch_up::Announcement, claim::Claimed, replicate::Replicated};
 use crate::{
     certificates::{self, Certificates, lint::CertificateLinter},
     cluster::{ClusterStart, Membership},
@@ -52,7 +52,7 @@ pub async fn start(
     tasks.restarting("recorded_content", content.clone(), content::Store::sweep);
     let hooks = hooks(config, claimed, replicated, mcp.clone(), content.clone());
     let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
-    let Replicated { replica, server, views, .. } = replicated;
+    let Replicated { replica, server, views, has_caught_up, .. } = replicated;
     let conversation_bytes_max = config.conversation_bytes_max.unwrap_or_else(memory::for_conversations);
     let conversations = Conversations::start(replica.clone(), conversation_bytes_max, config.conversation_retention);
     tasks.restarting("conversations", conversations.clone(), Conversations::sweep);
@@ -66,18 +66,28 @@ pub async fn start(
         Some(entering) => Some(Arc::new(entering.complete(server.take(), replica, &control).await?)),
         None => None,
     };
-    if let Some(pod) = pod {
-        Box::pin(pod.settle(replica, &control, tasks)).await?;
-    }
     let ips: BTreeSet<_> =
         addresses.iter().map(|listen| listen.address.ip()).filter(|ip| !ip.is_unspecified()).collect();
-    if let Err(error) = control.announce(replica.node_id(), &ips.into_iter().collect::<Vec<_>>()).await {
-        tracing::warn!(%error, "this node's Gateway can't be written now");
+    let announcement = Announcement {
+        replica: replica.clone(),
+        control: control.clone(),
+        membership: membership.clone(),
+        ips: ips.into_iter().collect(),
+    };
+    if *has_caught_up {
+        announcement.send().await?;
+    } else {
+        tasks.finishing("catch_up", (announcement, tasks.monitor.clone()), |(announcement, monitor)| {
+            announcement.send_when_caught_up(monitor)
+        });
+    }
+    if let Some(pod) = pod {
+        Box::pin(pod.settle(replica, &control, tasks)).await?;
     }
     let token_file = config.data_dir.join(ROOT_TOKEN);
     // Only the node that founded the cluster writes the token, not those that joined it. Nobody could read it
     // in a pod, where `octelium-node rescue` makes one.
-    let unused = || control.unused_root_token().filter(|_| !has_joined && !token_file.exists());
+    let unused = || control.unused_root_token().filter(|_| *has_caught_up && !has_joined && !token_file.exists());
     let root_token = root_token.or_else(unused).filter(|_| pod.is_none());
     if let Some(token) = &root_token {
         // Written before anybody can connect: whoever waits for the ports finds the token.
@@ -96,9 +106,18 @@ pub async fn start(
         membership: membership.clone(),
         certificates: resolver.clone(),
     });
-    tasks.restarting("key_rotation", (control.clone(), authorities), |(control, authorities)| {
-        control.rotate_keys(authorities)
-    });
+    tasks.restarting(
+        "key_rotation",
+        (control.clone(), authorities, views.freshness.clone()),
+        |(control, authorities, freshness)| {
+            let rotating = control.rotate_keys(authorities);
+            async move {
+                // The stored state may be at an earlier step than this node's files.
+                freshness.caught_up().await;
+                rotating.await;
+            }
+        },
+    );
     control.start_cluster_clock().await;
     tasks.restarting("clocks", control.clone(), Control::watch_clocks);
     tasks.restarting("certificate_secrets", (given.clone(), control.clone()), |(given, control)| {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail};
 use octelium_actors::{Views, cache, supervisor::Supervisor};
 use octelium_api::{Kind, Object};
-use octelium_consensus::{Freshness, Options, Replica, State};
+use octelium_consensus::{Freshness, Options, Replica, State, boot_time_ns};
 use octelium_proxy::identity::view_age::ViewAge;
 
-use super::claim::Claimed;
+use super::{catch_up, claim::Claimed};
 use crate::{
     cluster::{self, server::Server},
     config::Config,
@@ -28,6 +28,8 @@ pub struct Replicated {
     pub views: Views,
     pub view_age: ViewAge,
     pub supervisor: Supervisor,
+    /// Otherwise the start goes on from the stored state, and must not wait for the log.
+    pub has_caught_up: bool,
 }
 
 pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) -> Result<Replicated> {
@@ -52,8 +54,10 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) ->
             None => std::future::pending().await,
         }
     };
+    let (freshness, began) = (Freshness::restore(&replica), boot_time_ns());
     let ready = tokio::select! {
-        ready = replica.ready() => ready.map_err(anyhow::Error::from),
+        ready = replica.ready() => ready.map(|()| freshness.confirmed(began)).map_err(anyhow::Error::from),
+        () = Box::pin(catch_up::give_up(entering.as_ref(), &replica)) => Ok(()),
         () = duplicate_node => Err(anyhow!(cluster::DUPLICATE_NODE)),
         restart = watch_pod(pod.as_deref(), &replica, served) => Err(restart),
     };
@@ -68,14 +72,33 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) ->
         replica.close().await?;
         return Err(error);
     }
+    let has_caught_up = freshness.has_caught_up();
+    if has_caught_up {
+        // The wait may have been long.
+        Box::pin(freshness.ask(&replica)).await.ok();
+    } else {
+        let sessions_seconds = config.view_age_max.saturating_sub(freshness.age()).as_secs();
+        tracing::warn!(
+            sessions_seconds,
+            "there is no quorum, so this node serves what it stored: anonymous Services, and Sessions for the rest of viewAgeMax"
+        );
+    }
+    tasks.restarting("view_age", (freshness.clone(), replica.clone()), |(freshness, replica)| freshness.keep(replica));
     served.startup.set("it is opening its ports");
     let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or_else(memory::for_cache)));
     let journal_directory = Some(config.data_dir.join("journal"));
-    let views = Views { cache, journal_directory, sealing: Some(sealing.clone()), ..Views::new(&config.domain) };
-    let view_age = ViewAge { freshness: Freshness::default(), max: config.view_age_max };
+    let views = Views {
+        cache,
+        journal_directory,
+        sealing: Some(sealing.clone()),
+        freshness,
+        age_max: config.view_age_max,
+        ..Views::new(&config.domain)
+    };
+    let view_age = ViewAge { freshness: views.freshness.clone(), max: views.age_max };
     let age = view_age.clone();
     let supervisor = Supervisor::start(views.clone(), &replica, move || age.is_too_old()).await?;
-    Ok(Replicated { replica, raft_times, server, views, view_age, supervisor })
+    Ok(Replicated { replica, raft_times, server, views, view_age, supervisor, has_caught_up })
 }
 
 /// Resolves when a pod has to start again.

@@ -68,9 +68,8 @@ pub async fn start(
     let Claimed { certificates, open_max, served, sealing, addresses, writer, .. } = &*claimed;
     let Replicated { replica, raft_times, views, view_age, supervisor, .. } = replicated;
     let ControlPlane { control, membership, .. } = plane;
-    if let Err(error) = view_age.freshness.ask(replica).await {
-        tracing::warn!(%error, "no leader is reachable; requests that need a Session are refused until one is");
-    }
+    // The state may have caught up since the actors started.
+    views.reached(replica.state().index()).await;
     let shutdown = CloseOnDrop(Arc::default());
     let (leaving, left) = watch::channel(false);
     // Each port of a Gateway takes a descriptor for each worker.
@@ -165,6 +164,7 @@ fn worker_parts(
         rate_limit_wait: config.rate_limit_wait,
         budget_wait: config.budget_wait,
         records: Records {
+            freshness: sources.views.freshness.clone(),
             replica: sources.replica.clone(),
             sealing: claimed.sealing.clone(),
             runtime: Handle::current(),

@@ -141,7 +141,7 @@ impl Gateway {
         self.join_at("127.0.0.1:0", directory, more).await;
     }
 
-    async fn join_at(&mut self, address: &str, directory: TempDir, more: &[&str]) {
+    pub async fn join_at(&mut self, address: &str, directory: TempDir, more: &[&str]) {
         let token = run(&["token", "create", "--data-dir", self.nodes[0].path("data").to_str().unwrap()]).await.out;
         let arguments = [&["--cluster-listen", address, "--join", token.trim()], more].concat();
         self.nodes.push(Node::start(directory, &arguments, &[]).await);

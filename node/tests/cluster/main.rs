@@ -116,6 +116,17 @@ mod rights {
 }
 mod rolling;
 mod rotation;
+mod serving {
+    mod budgets;
+    mod drain;
+    mod limits;
+    mod memory;
+    mod notifications;
+    mod pools;
+    mod restart;
+    mod slots;
+    mod start;
+}
 mod shadow;
 mod status;
 mod teams {

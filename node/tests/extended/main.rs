@@ -26,6 +26,7 @@ mod nodes {
     mod budgets;
     mod levels;
     mod mcp;
+    mod outage;
     mod upgrade;
 }
 mod openapi;

@@ -84,8 +84,9 @@ impl Store {
         container_runtime: Option<Runtime>,
         kubernetes_namespaces: Option<Arc<[String]>>,
     ) -> Self {
+        let age = Some(views.freshness.age()).filter(|age| *age != Duration::MAX && !views.freshness.has_caught_up());
         Self {
-            counted: Counted::new(clock, &replica.state(), &sealing),
+            counted: Counted::new(clock, &replica.state(), &sealing, age.unwrap_or_default()),
             replica,
             views: Box::new(Box::new(views)),
             sealing,
@@ -102,6 +103,11 @@ impl Store {
 
     pub fn now(&self) -> Now {
         self.counted.now()
+    }
+
+    /// Whether waiting for the log is in vain just now.
+    pub fn is_quorum_lost(&self) -> bool {
+        self.views.freshness.is_quorum_lost() && self.replica.known_members().len() > 1
     }
 
     /// Waits until this node has every change that any node acknowledged before this call.

@@ -79,7 +79,9 @@ impl Control {
     pub async fn start_cluster_clock(&self) {
         let store = &self.inner.store;
         store.views.clock.set(Some(store.now().confirmed().unix_nanos()));
-        store.measure_skews().await;
+        if !store.is_quorum_lost() {
+            store.measure_skews().await;
+        }
     }
 
     /// Compares the clocks and, on the leader, records the counted time. Goes on until it is dropped.

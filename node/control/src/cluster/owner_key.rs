@@ -1,5 +1,7 @@
 //! Makes the key of owned IDs when the first request needs it, so that clusters without such requests keep their level.
 
+use std::time::Duration;
+
 use octelium_api::level::Level;
 use octelium_consensus::{
     Write,
@@ -14,6 +16,18 @@ use crate::{
 };
 
 impl Control {
+    /// Makes the key as soon as that raises no level, since the first request may come while there is no quorum.
+    pub async fn prepare_owner_key(self) {
+        let (replica, mut feed) = (&self.inner.store.replica, self.watch());
+        while feed.wait_for(|state| state.level() >= Level::OWNERS).await.is_ok() {
+            let is_made = replica.state().key_names(OWNER_KEYS).next().is_some();
+            if is_made || replica.is_leader() && Box::pin(self.ensure_owner_key()).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
     /// Waits until this node's views have the key. Returns `false` at once while a member is too old for it.
     ///
     /// # Errors

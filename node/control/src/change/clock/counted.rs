@@ -35,10 +35,11 @@ struct Count {
 }
 
 impl Counted {
-    pub fn new(clock: Clock, state: &State, sealing: &SealingKey) -> Self {
+    /// `age` is known to have passed since `state` was current.
+    pub fn new(clock: Clock, state: &State, sealing: &SealingKey, age: Duration) -> Self {
         let (wall, monotonic) = (millis(clock.unix()), millis((clock.monotonic)()));
         let record = state.key(RECORDED).and_then(|sealed| decode(&seal::open_key(sealing, RECORDED, sealed)?));
-        let last = record.or_else(|| last_change(state)).unwrap_or(wall);
+        let last = record.or_else(|| last_change(state)).map_or(wall, |last| last.saturating_add(millis(age)));
         let start = if (0..=RESTART_MILLIS).contains(&wall.saturating_sub(last)) { wall } else { last };
         Self { clock, count: Mutex::new(Count { origin: start.saturating_sub(monotonic), difference: (0, monotonic) }) }
     }
@@ -109,7 +110,7 @@ mod tests {
             wall: Arc::new(move || UNIX_EPOCH + read(wall.lock().0)),
             monotonic: Arc::new(move || read(monotonic.lock().1)),
         };
-        let counted = Counted::new(clock, &State::default(), &SealingKey::generate());
+        let counted = Counted::new(clock, &State::default(), &SealingKey::generate(), Duration::ZERO);
         for day in 0..30 {
             *days.lock() = (1_100 + day, day);
             for offsets in [vec![0, -100 * DAY, -100 * DAY], vec![0, -100 * DAY]] {

@@ -100,11 +100,15 @@ impl Control {
             let is_abandoned = |since: i64| now - since > MARK_SECONDS_MAX || memory.awaited_for(&name) > MARK_LASTS;
             match record.step(wanted.refused.as_deref(), now, is_abandoned) {
                 // The person may just have connected at another node.
-                Step::Answer(Ok(None)) if !is_newest => {
+                Step::Answer(Ok(None)) if !is_newest && !inner.store.is_quorum_lost() => {
                     inner.store.catch_up().await.map_err(|rejection| rejection.to_string())?;
                     is_newest = true;
                 }
                 Step::Answer(answer) => return answer,
+                _ if inner.store.is_quorum_lost() => {
+                    let usable = record.usable(wanted.refused.as_deref(), now);
+                    return usable.map(Some).ok_or_else(|| "the token can't be renewed without a quorum".to_owned());
+                }
                 Step::Wait => drop(timeout(Duration::from_secs(1), feed.changed()).await),
                 Step::Renew => {
                     let turns = (turn.clone(), memory.turn(&wanted.service, SERVICE_REQUESTS_MAX).await?);
@@ -117,8 +121,10 @@ impl Control {
                         let _turns = turns;
                         Box::pin(renew(&inner, &wanted, &name)).await.transpose()
                     });
-                    if let Some(answer) = renewing.await.map_err(|error| error.to_string())? {
-                        return answer;
+                    match renewing.await.map_err(|error| error.to_string())? {
+                        Some(Err(_)) if self.inner.store.is_quorum_lost() => {}
+                        Some(answer) => return answer,
+                        None => {}
                     }
                 }
             }

@@ -1,0 +1,64 @@
+//! A start without a quorum: when the node stops waiting for one, and what it puts off until there is one.
+
+use std::{future::pending, net::IpAddr, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use octelium_consensus::Replica;
+use octelium_control::Control;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    cluster::{ClusterStart, Membership},
+    tasks::Monitor,
+};
+
+/// Nodes that start together find each other within this time.
+const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
+/// A majority that answers has this long to elect a leader and bring the node up to date.
+const LEADER_WITHIN: Duration = Duration::from_secs(10);
+const AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+/// Resolves when the node should serve what it stored. A new node, a removed one and a copy go on waiting.
+pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica) {
+    let Some(entering) = entering else { return pending().await };
+    let began = Instant::now();
+    loop {
+        sleep(AGAIN_AFTER).await;
+        let Ok(has_majority) = replica.reaches_majority().await else { continue };
+        let patience = if has_majority { LEADER_WITHIN } else { MAJORITY_WITHIN };
+        if began.elapsed() >= patience && replica.known_members().len() > 1 && entering.may_serve_stored() {
+            return;
+        }
+    }
+}
+
+/// What each start writes to the log.
+#[derive(Clone)]
+pub struct Announcement {
+    pub replica: Replica,
+    pub control: Control,
+    pub membership: Option<Arc<Membership>>,
+    pub ips: Vec<IpAddr>,
+}
+
+impl Announcement {
+    pub async fn send(&self) -> Result<()> {
+        if let Some(membership) = &self.membership {
+            Box::pin(membership.announce(&self.replica, &self.control)).await?;
+        }
+        if let Err(error) = Box::pin(self.control.announce(self.replica.node_id(), &self.ips)).await {
+            tracing::warn!(%error, "this node's Gateway can't be written now");
+        }
+        Ok(())
+    }
+
+    pub async fn send_when_caught_up(self, monitor: Monitor) {
+        if let Err(error) = Box::pin(self.replica.ready()).await {
+            return monitor.fail(error.to_string());
+        }
+        while let Err(error) = self.send().await {
+            tracing::warn!(error = %format!("{error:#}"), "trying again");
+            sleep(LEADER_WITHIN).await;
+        }
+    }
+}
