@@ -2702,6 +2702,10 @@ pub mod service {
                             Deny = 1,
                             /// Requests go on, uncounted.
                             Allow = 2,
+                            /// Each node enforces its own part of the limit. Since level 14.
+                            ///
+                            /// `LOCAL` in manifests and JSON. In this scope, Mode has that name.
+                            Local = 3,
                         }
                         impl OnUnavailable {
                             /// String value of the enum field names used in the ProtoBuf definition.
@@ -2713,6 +2717,7 @@ pub mod service {
                                     Self::Unset => "ON_UNAVAILABLE_UNSET",
                                     Self::Deny => "DENY",
                                     Self::Allow => "ALLOW",
+                                    Self::Local => "ON_UNAVAILABLE_LOCAL",
                                 }
                             }
                             /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2723,6 +2728,7 @@ pub mod service {
                                     "ON_UNAVAILABLE_UNSET" => Some(Self::Unset),
                                     "DENY" => Some(Self::Deny),
                                     "ALLOW" => Some(Self::Allow),
+                                    "ON_UNAVAILABLE_LOCAL" => Some(Self::Local),
                                     _ => None,
                                 }
                             }

@@ -3090,6 +3090,12 @@ pub struct Node {
     /// The highest level that its version has.
     #[prost(uint32, tag = "18")]
     pub level: u32,
+    /// It was told to stop or restart. If it doesn't answer, it said so before.
+    #[prost(bool, tag = "19")]
+    pub is_stopping: bool,
+    /// How long a write takes while its disk hangs or is slow; 0 while the disk is healthy.
+    #[prost(uint64, tag = "20")]
+    pub disk_stall_milliseconds: u64,
 }
 /// Nested message and enum types in `Node`.
 pub mod node {
@@ -4197,6 +4203,9 @@ pub struct CheckNotifierResponse {
     /// The `webhook-id` of the message.
     #[prost(string, tag = "3")]
     pub message_id: ::prost::alloc::string::String,
+    /// Why the receiver may be unable to verify or trust the signature. Usually empty.
+    #[prost(string, tag = "4")]
+    pub warning: ::prost::alloc::string::String,
 }
 impl ::prost::Name for CheckNotifierResponse {
     const NAME: &'static str = "CheckNotifierResponse";

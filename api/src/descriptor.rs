@@ -6,7 +6,7 @@ use std::{
 };
 
 use prost::Name;
-use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
+use prost_reflect::{DescriptorPool, EnumValueDescriptor, MessageDescriptor, MethodDescriptor};
 use prost_types::method_options::IdempotencyLevel;
 
 /// The same as a `google.protobuf.FileDescriptorSet`.
@@ -22,6 +22,14 @@ pub fn pool() -> &'static DescriptorPool {
 /// The descriptor of a generated message.
 pub fn message<M: Name>() -> MessageDescriptor {
     pool().get_message_by_name(&M::full_name()).expect("every generated message is in the pool")
+}
+
+/// An enum value's name in manifests, JSON and expressions. The enums of one message can't declare the same name twice.
+pub fn value_name(value: &EnumValueDescriptor) -> &str {
+    match value.name() {
+        "ON_UNAVAILABLE_LOCAL" => "LOCAL",
+        name => name,
+    }
 }
 
 /// Whether a gRPC method only reads: in its `.proto` file it has the option `idempotency_level = NO_SIDE_EFFECTS`.

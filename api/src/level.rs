@@ -6,7 +6,7 @@ use std::{collections::HashMap, fmt, sync::LazyLock};
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage, Value};
 
-use crate::Object;
+use crate::{Object, descriptor::value_name};
 
 /// A node of one level knows everything of the lower ones. The numbers are stored, and sent between nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ impl Level {
     pub const ROUTES: Self = Self(12);
     /// The kind Notifier with its outbox, and recorded content. Release 0.4.0 has this level.
     pub const NOTIFIERS: Self = Self(13);
-    /// Teams' members and locks, keys for one team, usage by uid, and explicit administrators.
+    /// Teams' members and locks, keys for one team, usage by uid, explicit administrators, and serving without a quorum.
     pub const MEMBERS: Self = Self(14);
     /// This program's level.
     pub const CURRENT: Self = Self::MEMBERS;
@@ -105,7 +105,7 @@ impl Levels {
             Value::EnumNumber(number) => {
                 let value = field.kind().as_enum()?.get_value(*number)?;
                 let level = self.get(&format!("{}.{}", value.parent_enum().full_name(), value.name()))?;
-                Some(Feature { level, name: format!(": {}", value.name()) })
+                Some(Feature { level, name: format!(": {}", value_name(&value)) })
             }
             _ => None,
         }

@@ -82,6 +82,10 @@ pub struct Status {
     pub clock_offset_millis: Option<i64>,
     /// Whether its disk has no room for changes.
     pub is_disk_full: bool,
+    /// See [`Replica::disk_stall`].
+    pub disk_stall: Duration,
+    /// See [`Replica::announce_stop`].
+    pub is_stopping: bool,
 }
 
 /// Why a member's [`Status`] isn't known.
@@ -158,14 +162,25 @@ impl Replica {
 
     pub(crate) async fn status_of(&self, member: &Member) -> Result<Status, StatusError> {
         let before = self.inner.wall_clock.unix_millis();
-        let wire::Status { version, level, applied, decided, up_seconds, unix_millis, is_disk_full, .. } =
-            self.ask_status(member).await?;
+        let wire::Status {
+            version,
+            level,
+            applied,
+            decided,
+            up_seconds,
+            unix_millis,
+            is_disk_full,
+            is_stopping,
+            disk_stall_millis,
+            ..
+        } = self.ask_status(member).await?;
         // It read its clock at some moment of the call. Only a reading outside of that span proves an offset.
         let span = before.zip(self.inner.wall_clock.unix_millis());
         let clock_offset_millis =
             unix_millis.zip(span).map(|(told, (from, to))| told.saturating_sub(told.max(from).min(to)));
         let (level, up) = (Level(level), Duration::from_secs(up_seconds));
-        Ok(Status { version, level, applied, decided, up, clock_offset_millis, is_disk_full })
+        let disk_stall = Duration::from_millis(disk_stall_millis);
+        Ok(Status { version, level, applied, decided, up, clock_offset_millis, is_disk_full, disk_stall, is_stopping })
     }
 
     /// Of the members that answer, the one whose log is the most up to date (Raft §5.4.1); this node among equals.
@@ -203,6 +218,8 @@ impl Replica {
             last_index: last.map_or(0, |last| last.index),
             unix_millis: self.inner.wall_clock.unix_millis(),
             is_disk_full: self.check_disk_space(0).is_err(),
+            disk_stall_millis: u64::try_from(self.disk_stall().as_millis()).unwrap_or(u64::MAX),
+            is_stopping: self.has_announced_stop(self.inner.node_id),
             level: Level::CURRENT.0,
         }
     }
@@ -218,7 +235,8 @@ impl Replica {
             self.known_members().into_iter().filter(|member| member.is_voter && member.id != self.inner.node_id);
         let greeting = voters.map(async |member| {
             let target = Some((member.id, BasicNode::new(&member.address)));
-            let answer = self.send(target, Method::Status, Vec::new(), Instant::now() + GREET_WITHIN).await;
+            let answer =
+                self.send(target, Method::Status, self.greeting().encode_to_vec(), Instant::now() + GREET_WITHIN).await;
             matches!(answer, Some(Ok(_))).then_some(member.id)
         });
         futures_util::future::join_all(greeting).await.into_iter().flatten().collect()

@@ -32,6 +32,7 @@ mod recover;
 mod runtime;
 mod snapshot;
 mod state_machine;
+mod stops;
 #[cfg(test)]
 mod testing;
 mod vote;
@@ -55,3 +56,4 @@ pub use recover::{Recovered, recover};
 pub use replica::{Erased, Options, Peers, Replica, Start};
 pub use seal::SealingKey;
 pub use state::{Change, State, Stored};
+pub use stops::RETURN_WITHIN;

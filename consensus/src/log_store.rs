@@ -2,6 +2,7 @@
 
 pub mod disk;
 mod index;
+mod latency;
 pub(crate) mod record;
 mod recovery;
 mod segment;
@@ -15,6 +16,7 @@ use std::{
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
     sync::Arc,
+    time::{Duration, Instant},
 };
 
 use openraft::{
@@ -32,6 +34,7 @@ use crate::{
 };
 use disk::Disk;
 use index::Index;
+use latency::Latency;
 use writer::{Job, Writer};
 pub use writer_handle::WriterHandle;
 
@@ -43,6 +46,7 @@ const JOBS_MAX: usize = 1_024;
 pub struct Shared {
     index: Mutex<Index>,
     jobs: mpsc::WeakSender<Job>,
+    latency: Mutex<Latency>,
     /// Why the log can't be written any more.
     pub failed: watch::Sender<Option<String>>,
 }
@@ -71,8 +75,12 @@ pub fn open(disk: Disk, directory: &Path, lock: Arc<File>, segment_bytes: u64) -
     let recovered = recovery::recover(&disk, directory)?;
     let index = Index::new(recovered.vote, recovered.committed.last(), recovered.purged, recovered.slots);
     let (sender, jobs) = mpsc::channel(JOBS_MAX);
-    let shared =
-        Arc::new(Shared { index: Mutex::new(index), jobs: sender.downgrade(), failed: watch::Sender::new(None) });
+    let shared = Arc::new(Shared {
+        index: Mutex::new(index),
+        jobs: sender.downgrade(),
+        latency: Mutex::default(),
+        failed: watch::Sender::new(None),
+    });
     let writer = Writer {
         disk,
         directory: PathBuf::from(directory),
@@ -93,6 +101,17 @@ impl Shared {
         if let Some(jobs) = self.jobs.upgrade().filter(|jobs| jobs.capacity() > JOBS_MAX / 2) {
             jobs.try_send(Job::Confirmed(confirmation)).ok();
         }
+    }
+
+    /// A writer that is behind skips it.
+    pub fn probe(&self) {
+        if let Some(jobs) = self.jobs.upgrade().filter(|jobs| jobs.capacity() > JOBS_MAX - 8) {
+            jobs.try_send(Job::Probe).ok();
+        }
+    }
+
+    pub fn stall(&self) -> Duration {
+        self.latency.lock().stall(Instant::now())
     }
 
     pub fn has_voted(&self) -> bool {

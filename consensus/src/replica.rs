@@ -131,6 +131,7 @@ pub(crate) struct Inner {
     pub changing: tokio::sync::Mutex<()>,
     /// Members that are to give up their votes; see [`Replica::set_leaving`].
     pub leaving: Mutex<BTreeSet<u64>>,
+    pub stops: crate::stops::Stops,
     /// The level that each member last reported.
     pub levels: Mutex<BTreeMap<u64, Level>>,
     /// One snapshot is received at a time.
@@ -232,6 +233,7 @@ impl Replica {
                 clock,
                 changing: tokio::sync::Mutex::new(()),
                 leaving: Mutex::default(),
+                stops: Default::default(),
                 levels: Mutex::default(),
                 receiving: tokio::sync::Mutex::new(()),
                 decided: OnceLock::new(),
@@ -430,6 +432,20 @@ impl Replica {
     /// [`Error::Full`].
     pub fn check_disk_space(&self, bytes: usize) -> Result<(), Error> {
         disk_space::check(&self.inner.disk, self.inner.directory.lock().path(), bytes)
+    }
+
+    /// How long a write takes while the disk hangs, fails or is slow. Zero if it is healthy, or only full.
+    pub fn disk_stall(&self) -> Duration {
+        if self.inner.disk.space.is_exhausted() { Duration::ZERO } else { self.inner.storage.stall() }
+    }
+
+    /// Flushes a byte now and then, so that [`Self::disk_stall`] also knows of an idle disk. Runs until it is dropped.
+    pub async fn probe_disk(self) {
+        const EVERY: Duration = Duration::from_secs(10);
+        loop {
+            tokio::time::sleep(EVERY).await;
+            self.inner.storage.probe();
+        }
     }
 
     /// Whether the log waits for room while other nodes may go on without it.

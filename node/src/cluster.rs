@@ -46,6 +46,7 @@ use self::{
 use crate::{
     config::{Clustered, Config},
     data_dir::make_directory,
+    system::handover,
     tasks::Monitor,
 };
 
@@ -119,7 +120,7 @@ impl ClusterStart {
     ) -> Result<Option<Self>> {
         let Some(settings) = config.cluster.clone() else { return Ok(None) };
         let bind = || -> Result<_> {
-            let listener = TcpListener::bind(settings.listen)
+            let listener = handover::listen("clusterListen", settings.listen)
                 .with_context(|| format!("clusterListen: listening on {}", settings.listen))?;
             Ok((gossip::bind(listener.local_addr()?)?, listener))
         };

@@ -12,7 +12,8 @@ use futures_util::FutureExt;
 use octelium_node::{
     admin::{
         repair,
-        socket::{self, Rescued, Token as Created},
+        restart::{CAN_TAKE_OVER, check_takeover},
+        socket::{self, Rescued, RestartUnavailable, Token as Created},
     },
     cluster,
     config::{Config, Settings, parse_duration},
@@ -20,7 +21,7 @@ use octelium_node::{
     node::Node,
     policy_test, quickstart,
     system::{
-        allocator,
+        allocator, handover,
         restart::{self, Restart},
     },
     telemetry::{own, own_log::OwnLog},
@@ -73,6 +74,8 @@ enum AnyCommand {
 enum Command {
     /// Start a node
     Start(WithFile),
+    /// Make the local node run its program and read its settings anew, without refusing a connection
+    Restart(WithFile),
     /// Check the settings and exit
     Check(WithFile),
     /// Show what the local node knows: whether it is ready, which node leads, and which nodes respond
@@ -184,6 +187,7 @@ fn main() -> ExitCode {
     let Ok(mut log) = OwnLog::start(std::io::stderr()) else { return ExitCode::FAILURE };
     let result = run(command, &log);
     if let Err(error) = &result {
+        socket::report_restart(Some(format!("the node has stopped: {error:#}")));
         // Where it can't be said, the exit code still tells.
         log.write_all(format!("octelium-node: {error:#}\n").as_bytes()).ok();
     }
@@ -192,7 +196,12 @@ fn main() -> ExitCode {
         let error = restart::exec();
         note!("octelium-node: it can't start again: {error}");
     }
-    if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        // The package's upgrade then has systemd restart the node.
+        Err(error) if error.is::<RestartUnavailable>() => ExitCode::from(3),
+        Err(_) => ExitCode::FAILURE,
+    }
 }
 
 fn run(command: Command, log: &OwnLog) -> Result<()> {
@@ -202,10 +211,25 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
             for warning in files::check(&config)? {
                 note!("octelium-node: warning: {warning}");
             }
+            if check_takeover(&config)? {
+                say!("{CAN_TAKE_OVER}");
+            }
             say!("the settings are valid: domain {}, {} worker(s)", config.domain, config.workers);
             Ok(())
         }
+        Command::Restart(with_file) => {
+            let version = asking(socket::restart(&with_file.data_dir()?, |program| {
+                note!(
+                    "{} has passed its check. The node keeps serving while its long requests finish…",
+                    program.display()
+                );
+            }))?;
+            say!("The node has restarted, and runs version {version}.");
+            Ok(())
+        }
         Command::Start(with_file) => {
+            restart::program();
+            handover::begin()?;
             let config = with_file.check()?;
             in_runtime(&config.log.clone(), log, async move {
                 let mut signals = Signals::listen(true)?;
@@ -222,7 +246,9 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
                          node and check the disk"
                     );
                 }
-                until_stopped(signals, vec![node]).await
+                handover::close_rest();
+                socket::report_restart(None);
+                until_stopped(signals, vec![node], log).await
             })
         }
         Command::Token(Token::Create(create)) => create_token(create),
@@ -242,7 +268,7 @@ fn run(command: Command, log: &OwnLog) -> Result<()> {
                 nodes = Box::pin(quickstart::run(options)) => nodes?,
                 () = signals.either() => return Ok(()),
             };
-            until_stopped(signals, nodes).await
+            until_stopped(signals, nodes, log).await
         }),
     }
 }
@@ -391,7 +417,7 @@ fn recover(options: Recover) -> Result<()> {
 /// After a second signal, a node has this long to tell its callers and to close its accounts.
 const FORCED_STOP_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
 
-async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
+async fn until_stopped(signals: Signals, nodes: Vec<Node>, log: &OwnLog) -> Result<()> {
     let Signals { mut interrupt, mut terminate, mut hangup } = signals;
     let rotation = async {
         while let Some(hangup) = &mut hangup
@@ -404,6 +430,10 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
     let failure = tokio::select! {
         _ = interrupt.recv() => None,
         _ = terminate.recv() => None,
+        () = nodes[0].restart_requested() => {
+            nodes[0].shutdown().set_restart(true);
+            None
+        }
         never = rotation => never,
         never = allocator::release_freed() => never,
         (failure, ..) = futures_util::future::select_all(nodes.iter().map(|node| Box::pin(node.failed()))) => Some(failure),
@@ -412,7 +442,7 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
     let restart = match failure {
         // The log can't be trusted to close: what was acknowledged is on disk already.
         Some(failure) if !failure.is::<Restart>() => {
-            for shutdown in shutdowns.iter().filter(|shutdown| shutdown.model_calls() > 0) {
+            for shutdown in &shutdowns {
                 shutdown.interrupt().await;
             }
             return Err(failure);
@@ -420,10 +450,17 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
         restart => restart,
     };
     let mut stopping = Box::pin(Node::stop_all(nodes));
-    let stopped = tokio::select! {
-        stopped = &mut stopping => Some(stopped),
-        _ = interrupt.recv() => None,
-        _ = terminate.recv(), if restart.is_none() => None,
+    let stopped = loop {
+        tokio::select! {
+            stopped = &mut stopping => break Some(stopped),
+            _ = interrupt.recv() => {}
+            _ = terminate.recv(), if restart.is_none() => {}
+        }
+        if !shutdowns[0].is_restart() {
+            break None;
+        }
+        tracing::info!("a signal turns the restart into a stop");
+        shutdowns[0].set_restart(false);
     };
     let Some(stopped) = stopped else {
         shutdowns.iter().for_each(|shutdown| shutdown.force());
@@ -432,5 +469,21 @@ async fn until_stopped(signals: Signals, nodes: Vec<Node>) -> Result<()> {
     };
     stopped?;
     // A signal to stop that came meanwhile wins.
-    restart.filter(|_| terminate.recv().now_or_never().is_none()).map_or(Ok(()), Err)
+    if terminate.recv().now_or_never().is_some() {
+        return Ok(());
+    }
+    if shutdowns[0].is_restart() {
+        return Err(hand_over(log));
+    }
+    restart.map_or(Ok(()), Err)
+}
+
+/// Runs the new program, or this one again if that has become impossible since its check. Returns only if both fail.
+fn hand_over(log: &OwnLog) -> anyhow::Error {
+    log.finish();
+    let error = restart::hand_over(restart::program());
+    let failure = format!("{} can't be run, so the old program starts again: {error}", restart::program().display());
+    note!("octelium-node: {failure}");
+    socket::report_restart(Some(failure));
+    restart::hand_over(restart::RUNNING.as_ref()).into()
 }

@@ -1,4 +1,4 @@
-//! Start and stop order of a node, in one place.
+//! The order in which a node starts. [`stop`] has the order in which it ends.
 
 mod authorities;
 mod background;
@@ -8,16 +8,17 @@ mod control_plane;
 mod quorum;
 mod replicate;
 mod serving;
+mod stop;
 
-use std::{path::PathBuf, sync::Arc, thread::JoinHandle, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow};
 use octelium_actors::supervisor::Supervisor;
 use octelium_consensus::{Freshness, Replica};
 use octelium_control::Control;
 use octelium_proxy::{
     llm::conversations::Conversations,
-    shutdown::{Phase, Shutdown, Timeouts},
+    shutdown::{Shutdown, Timeouts},
 };
 
 use self::{
@@ -142,7 +143,10 @@ impl Node {
             serving,
             conversations,
             drain_delay: config.drain_delay,
-            drain_timeouts: Timeouts { requests: config.drain_timeout, model_calls: config.model_drain_timeout },
+            drain_timeouts: Timeouts {
+                requests: config.drain_timeout,
+                long_work: config.model_drain_timeout.max(config.drain_timeout),
+            },
             writer,
             tasks,
             admin_socket,
@@ -196,88 +200,8 @@ impl Node {
         }
     }
 
-    /// Finishes what is under way, takes nothing new, and closes the log.
-    ///
-    /// # Errors
-    /// If a worker failed or the log can't be closed.
-    pub async fn stop(self) -> Result<()> {
-        let shutdown = self.shutdown();
-        let has_successor = match &self.pod {
-            Some(pod) => {
-                shutdown.unless_forced(Box::pin(pod.wait_for_turn(&self.replica, &self.control))).await == Some(true)
-            }
-            None => self.membership.is_some(),
-        };
-        tracing::info!("draining");
-        self.serving.leaving.send_replace(true);
-        let step_down = async {
-            if has_successor {
-                cluster::step_down(&self.replica).await;
-            }
-        };
-        // Load balancers need time to learn that callers should go elsewhere.
-        let delay = tokio::time::sleep(self.drain_delay);
-        shutdown.unless_forced(futures_util::future::join(Box::pin(step_down), delay)).await;
-        self.close().await
-    }
-
-    /// The same for all nodes of this process, none of which takes over from another.
-    ///
-    /// # Errors
-    /// Those of the first that fails.
-    pub async fn stop_all(mut nodes: Vec<Self>) -> Result<()> {
-        match (nodes.pop(), nodes.is_empty()) {
-            (None, _) => Ok(()),
-            (Some(node), true) => node.stop().await,
-            (Some(node), false) => {
-                nodes.push(node);
-                let closing = futures_util::future::join_all(nodes.into_iter().map(|node| Box::pin(node.close())));
-                closing.await.into_iter().collect()
-            }
-        }
-    }
-
-    async fn close(self) -> Result<()> {
-        self.monitor().stop();
-        let Serving { sources, workers, shutdown, exporter, .. } = self.serving;
-        sources.tunnels.stop().await;
-        shutdown.0.enter(Phase::Draining);
-        let mut ended =
-            tokio::task::spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
-        let drained = tokio::select! {
-            ended = &mut ended => Some(ended),
-            () = shutdown.0.run(self.drain_timeouts) => None,
-        };
-        shutdown.0.enter(Phase::Closed);
-        sources.tunnels.table.close();
-        // A worker that has ended has settled all its calls, so the accounts can close afterwards.
-        let ended = match drained {
-            Some(ended) => ended,
-            None => ended.await,
-        };
-        for worker in ended.context("waiting for the workers")? {
-            worker.map_err(|_| anyhow!("a worker panicked"))??;
-        }
-        tokio::join!(
-            sources.tunnels.table.stopped(),
-            self.writer.finish(),
-            exporter.finish(),
-            Box::pin(self.conversations.hand_over()),
-            self.control.logins().finish_rechecks(),
-            self.supervisor.release_leases(),
-            self.supervisor.close_accounts()
-        );
-        drop(self.metrics);
-        drop(self.tasks);
-        drop(self.admin_socket);
-        drop(self.served);
-        self.supervisor.stop().await;
-        drop(self.control);
-        drop(self.conversations);
-        drop(sources);
-        drop(self.membership);
-        self.replica.close().await?;
-        tracing::info!("stopped");
-        Ok(())
+    /// Resolves when `octelium-node restart` was called, and the new program has passed its check.
+    pub async fn restart_requested(&self) {
+        self.served.is_ending.subscribe().wait_for(|is_ending| *is_ending).await.ok(); // this holds the sender
     }
 }

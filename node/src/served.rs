@@ -1,9 +1,13 @@
 //! The parts of a node, for those who ask about it while it starts: the admin socket and the pod.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+};
 
 use octelium_consensus::Replica;
 use octelium_control::Control;
+use tokio::sync::watch;
 
 use crate::{
     cluster::{contacts::LastContacts, server::Handlers},
@@ -16,6 +20,9 @@ use crate::{
 #[derive(Default)]
 pub struct Served {
     pub domain: String,
+    pub data_dir: OnceLock<PathBuf>,
+    /// Turns true when a restart is accepted, or the node stops for another reason.
+    pub is_ending: watch::Sender<bool>,
     pub startup: StartupStage,
     pub monitor: Monitor,
     pub replica: OnceLock<Replica>,

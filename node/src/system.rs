@@ -2,6 +2,7 @@
 
 pub mod allocator;
 pub mod descriptors;
+pub mod handover;
 pub(crate) mod memory;
 pub mod resolvers;
 pub mod restart;

@@ -109,7 +109,7 @@ pub struct Parts<'a> {
     pub node: u64,
     /// One for each worker, or none.
     pub sockets: Vec<UdpSocket>,
-    /// Counts the model calls.
+    /// Knows whether the node waits for long work.
     pub shutdown: Arc<Shutdown>,
 }
 
@@ -120,6 +120,9 @@ impl Tunnels {
     /// If the UDP socket can't be set up.
     pub fn start(config: &Config, parts: Parts<'_>, tasks: &mut Tasks) -> Result<(Arc<Self>, Vec<WorkerPart>)> {
         let Parts { control, views, view_age, relay, node, sockets, shutdown } = parts;
+        if let Some(socket) = sockets.first() {
+            crate::system::handover::note("tunnelListen", socket.local_addr()?);
+        }
         let wireguard = sockets.first().map(|socket| udp(socket, config.tunnel.address)).transpose();
         let wireguard = wireguard.context("tunnelListen: setting up the UDP socket")?;
         let endpoint = wireguard.as_ref().map(|udp| udp.endpoint.clone());
@@ -132,7 +135,7 @@ impl Tunnels {
             // A call on which nothing is sent for `bodyIdleTimeout` is cut.
             heartbeat: HEARTBEAT.min(config.limits.body_idle_timeout / 2),
             drain_timeout: config.drain_timeout,
-            has_model_calls: Box::new(move || shutdown.model_calls() > 0),
+            has_long_work: Box::new(move || shutdown.has_long_work()),
             is_view_too_old: Box::new(move || view_age.is_too_old()),
             host: Box::new({
                 let (inlet, routes) = (inlet.clone(), views.routes.clone());

@@ -178,8 +178,11 @@ impl Lowerer<'_, '_> {
     /// Refuses a constant that is compared with an enum and is none of its names.
     fn check_names(&mut self, id: u64, ty: &Ty, value: Option<&Value>) {
         match (ty, value) {
-            (Ty::Enum(names), Some(Value::String(text))) if names.get_value_by_name(text).is_none() => {
-                let known: Vec<String> = names.values().map(|value| value.name().to_owned()).collect();
+            (Ty::Enum(names), Some(Value::String(text)))
+                if !names.values().any(|value| octelium_api::descriptor::value_name(&value) == &**text) =>
+            {
+                let known: Vec<String> =
+                    names.values().map(|value| octelium_api::descriptor::value_name(&value).to_owned()).collect();
                 let hint = did_you_mean(text, known.iter().map(String::as_str))
                     .unwrap_or_else(|| format!("it is one of {}", known.join(", ")));
                 self.fail(id, None, format!("the value is never `{text}`"), Some(hint));

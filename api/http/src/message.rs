@@ -135,6 +135,11 @@ pub trait Observe {
     fn is_withdrawn(&mut self, _cx: &mut Context<'_>) -> bool {
         false
     }
+
+    /// Whether it was withdrawn only because the node stops, so that it may close in order.
+    fn is_going_away(&self) -> bool {
+        false
+    }
 }
 
 impl From<http::Response<Body>> for Response {

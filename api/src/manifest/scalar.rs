@@ -9,6 +9,7 @@ use base64::{
 use prost_reflect::{EnumDescriptor, Kind, Value};
 
 use super::tree::{Content, Node};
+use crate::descriptor::value_name;
 use crate::suggest::did_you_mean;
 
 /// Messages shorten longer texts.
@@ -170,7 +171,9 @@ fn float(scalar: Option<Scalar<'_>>) -> Option<f64> {
 
 fn choice(choices: &EnumDescriptor, node: &Node<'_>, scalar: Option<Scalar<'_>>, secret: bool) -> Result<i32, String> {
     let known = match scalar {
-        Some(Scalar::Text(name)) => choices.get_value_by_name(name),
+        Some(Scalar::Text(name)) => {
+            choices.get_value_by_name(name).or_else(|| choices.values().find(|value| value_name(value) == name))
+        }
         Some(Scalar::Integer(number)) => i32::try_from(number).ok().and_then(|number| choices.get_value(number)),
         _ => None,
     };
@@ -179,9 +182,7 @@ fn choice(choices: &EnumDescriptor, node: &Node<'_>, scalar: Option<Scalar<'_>>,
     }
     let values: Vec<_> = choices.values().collect();
     // The zero value usually means "not set", as a missing key does, so it isn't offered.
-    let names = || {
-        values.iter().map(|value| value.name()).filter(|name| !name.ends_with("UNSET") && !name.ends_with("UNKNOWN"))
-    };
+    let names = || values.iter().map(value_name).filter(|name| !name.ends_with("UNSET") && !name.ends_with("UNKNOWN"));
     let hint = match scalar {
         Some(Scalar::Text(name)) => did_you_mean(name, names()),
         _ => String::new(),

@@ -71,9 +71,9 @@ fn value(value: &Value, kind: &Kind) -> Tree {
         Value::String(text) => Tree::Text(text.clone()),
         Value::Bytes(bytes) => Tree::Text(BASE64_STANDARD.encode(bytes)),
         Value::EnumNumber(number) => match kind {
-            Kind::Enum(choices) => choices
-                .get_value(*number)
-                .map_or(Tree::Integer((*number).into()), |choice| Tree::Text(choice.name().to_owned())),
+            Kind::Enum(choices) => choices.get_value(*number).map_or(Tree::Integer((*number).into()), |choice| {
+                Tree::Text(crate::descriptor::value_name(&choice).to_owned())
+            }),
             _ => Tree::Integer((*number).into()),
         },
         Value::Message(message) => tree(message),

@@ -237,6 +237,10 @@ fn health(node: &Node) -> String {
     let silent = || node.silent_milliseconds.map(|milliseconds| time::span(Duration::from_millis(milliseconds)));
     match (node.is_reachable, node.is_drained) {
         (true, _) if node.is_disk_full => "disk full".to_owned(),
+        (true, _) if node.disk_stall_milliseconds > 0 => {
+            format!("disk stalled for {}", time::span(Duration::from_millis(node.disk_stall_milliseconds)))
+        }
+        (true, _) if node.is_stopping => "stopping".to_owned(),
         (true, false) => "ok".to_owned(),
         (true, true) => "drained".to_owned(),
         (false, _) => {
@@ -284,6 +288,8 @@ fn document(cluster: &Nodes) -> Value {
             "unreachableReason": node.unreachable_reason,
             "isDrained": node.is_drained,
             "isDiskFull": node.is_disk_full,
+            "diskStallMilliseconds": node.disk_stall_milliseconds,
+            "isStopping": node.is_stopping,
             "logIndex": node.log_index,
             "lag": node.lag,
             "silentMilliseconds": node.silent_milliseconds,
@@ -312,5 +318,8 @@ mod tests {
         assert_eq!(health(&Node { unreachable_reason: String::new(), ..lost }), "silent for 12s", "of an older node");
         assert_eq!(health(&Node { is_reachable: true, ..Node::default() }), "ok");
         assert_eq!(health(&Node { is_reachable: true, is_disk_full: true, ..Node::default() }), "disk full");
+        let stopping = Node { is_reachable: true, is_stopping: true, ..Node::default() };
+        assert_eq!(health(&stopping), "stopping");
+        assert_eq!(health(&Node { disk_stall_milliseconds: 12_000, ..stopping }), "disk stalled for 12s");
     }
 }

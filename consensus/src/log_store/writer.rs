@@ -1,8 +1,9 @@
 //! The thread that owns the log's files: it takes whatever waits, writes it at once and flushes once.
 
-use std::{collections::VecDeque, fs::File, io, path::PathBuf, sync::Arc};
+use std::{collections::VecDeque, fs::File, io, path::PathBuf, sync::Arc, time::Instant};
 
 use openraft::storage::IOFlushed;
+use rustix::io::Errno;
 use tokio::sync::{mpsc, oneshot};
 use tracing::error;
 
@@ -49,6 +50,8 @@ pub enum Job {
     /// Written when the appends before it are durable; nobody waits.
     Committed(LogId),
     Confirmed(Confirmation),
+    /// Tests the disk.
+    Probe,
 }
 
 pub struct Writer {
@@ -66,7 +69,10 @@ impl Writer {
     /// Works until nobody can send any more.
     pub fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.blocking_recv() {
+            let flushes = matches!(job, Job::Append { .. } | Job::Vote { .. } | Job::Probe);
+            self.shared.latency.lock().begin(Instant::now());
             self.work(job, &mut jobs);
+            self.shared.latency.lock().end(Instant::now(), flushes);
         }
         drop(self.lock);
     }
@@ -113,8 +119,18 @@ impl Writer {
                 Job::Committed(log_id) => self.commit(log_id),
                 // If this fails, the next start only takes its state for older than it is.
                 Job::Confirmed(confirmation) => drop(confirmation.save(&self.directory)),
+                Job::Probe => self.probe(),
             }
         }
+    }
+
+    /// Nothing reads the file, so a failure doesn't stop the node. A lack of space or of descriptors is no fault of the disk.
+    fn probe(&self) {
+        let opened = File::options().create(true).truncate(false).write(true).open(self.directory.join("probe"));
+        let flushed = opened.and_then(|file| self.disk.write_all_at(&file, &[0], 0).and_then(|()| file.sync_data()));
+        let has_failed =
+            flushed.is_err_and(|error| matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::ROFS)));
+        self.shared.latency.lock().probed(has_failed);
     }
 
     fn append(&mut self, batch: Vec<(Records, IOFlushed<TypeConfig>)>) {

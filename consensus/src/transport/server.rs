@@ -115,7 +115,10 @@ impl Replica {
                 self.change_here(wanted).await?.encode_to_vec()
             }
             Method::Members => self.members_here().encode_to_vec(),
-            Method::Status => self.status_here().encode_to_vec(),
+            Method::Status => {
+                self.inner.stops.note(from, &wire::message(&request).unwrap_or_default());
+                self.status_here().encode_to_vec()
+            }
             Method::Inspect => self.inspect_here(&request).await,
             Method::Accounts => Excerpt::of(&self.state(), &wire::message(&request).map_err(invalid)?).encode_to_vec(),
             Method::Conversations => self.conversations_here(request).await.unwrap_or_default(),

@@ -209,8 +209,21 @@ pub struct Status {
     /// Its program's level. Older versions don't tell it.
     #[prost(uint32, tag = "8")]
     pub level: u32,
+    #[prost(bool, tag = "9")]
+    pub is_stopping: bool,
+    #[prost(uint64, tag = "10")]
+    pub disk_stall_millis: u64,
     #[prost(bool, tag = "15")]
     pub is_disk_full: bool,
+}
+
+/// What a node may say of itself when it asks for a [`Status`]. Older versions neither send nor read it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Greeting {
+    #[prost(bool, tag = "1")]
+    pub is_stopping: bool,
+    #[prost(uint64, optional, tag = "2")]
+    pub up_millis: Option<u64>,
 }
 
 fn read<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {

@@ -94,7 +94,8 @@ impl Walk {
                 json!({ "x-kubernetes-int-or-string": true })
             }
             Type::Enum(choices) => {
-                let names: Vec<_> = choices.values().map(|value| value.name().to_owned()).collect();
+                let names: Vec<_> =
+                    choices.values().map(|value| octelium_api::descriptor::value_name(&value).to_owned()).collect();
                 json!({ "type": "string", "enum": names })
             }
             Type::Message(message) => self.message(&message, path),

@@ -139,7 +139,7 @@ pub(crate) async fn check(inner: &Inner, scope: &Scope, name: &str) -> Result<Ch
         Err(failure) => (failure.status, failure.text),
     };
     let status_code = status.map_or(0, |status| status.as_u16().into());
-    Ok(CheckNotifierResponse { problem, status_code, message_id: message.id })
+    Ok(CheckNotifierResponse { problem, status_code, message_id: message.id, warning: String::new() })
 }
 
 fn admit_check(inner: &Inner, team: &str) -> Result<(), Rejection> {

@@ -1,5 +1,6 @@
 //! Tells the connections of one thread to finish their requests and accept no new ones.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::task::{Context, Waker};
@@ -20,7 +21,11 @@ struct State {
     announced: Cell<bool>,
     fired: Cell<bool>,
     waiting: RefCell<Waiting>,
+    keep: Cell<Option<Keep>>,
 }
+
+/// Is shown the stream of an idle HTTP/1.1 connection, and returns whether it has taken a copy of its socket.
+type Keep = fn(&dyn Any) -> bool;
 
 #[derive(Default)]
 struct Waiting {
@@ -38,6 +43,16 @@ impl Drain {
     /// connections stay open.
     pub fn announce(&self) {
         self.0.announced.set(true);
+    }
+
+    /// Offers idle connections to `keep` when the signal fires. Those that it takes aren't shut down.
+    pub fn keep_idle(&self, keep: Keep) {
+        self.0.keep.set(Some(keep));
+    }
+
+    /// Offers a stream of which no byte of a request has been read. Returns whether it was taken.
+    pub fn offer(&self, stream: &dyn Any) -> bool {
+        self.0.keep.get().is_some_and(|keep| keep(stream))
     }
 
     /// Whether it was announced, or has fired.
@@ -79,6 +94,10 @@ pub(crate) struct DrainWatch {
 }
 
 impl DrainWatch {
+    pub(crate) fn offer(&self, stream: &dyn Any) -> bool {
+        self.drain.offer(stream)
+    }
+
     pub(crate) fn is_announced(&self) -> bool {
         self.drain.is_announced()
     }

@@ -187,8 +187,13 @@ struct HeadReader {
 
 enum HeadOutcome {
     Request(RequestHead),
-    Refused { malformed: MalformedRequest, head: Bytes },
+    Refused {
+        malformed: MalformedRequest,
+        head: Bytes,
+    },
     Closed,
+    /// Somebody else serves the connection from now on.
+    HandedOver,
 }
 
 /// What happens to the connection after a response.
@@ -221,6 +226,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
                     break AfterResponse::Linger;
                 }
                 HeadOutcome::Closed => break AfterResponse::Close,
+                HeadOutcome::HandedOver => return Ok(()),
             };
             match answering.await? {
                 AfterResponse::KeepAlive => {}
@@ -271,6 +277,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
                 Poll::Pending if !reader.begun => {
                     if !self.drain.poll(cx) {
                         ready!(wire.read_timer.poll_after(self.limits.idle_timeout, cx));
+                    } else if self.shared.pending.borrow().is_done() && self.drain.offer(&wire.io) {
+                        return Poll::Ready(Ok(HeadOutcome::HandedOver));
                     } else if self.served == 0 {
                         // The client may have spent all the time since the announcement on a handshake.
                         if !std::mem::replace(&mut reader.hurried, true) {

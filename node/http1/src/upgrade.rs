@@ -1,5 +1,7 @@
 //! An upgraded connection, after a 101: bytes are copied both ways until both sides have closed.
 
+mod frames;
+
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,7 +13,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::client::Stream;
 use crate::fair_share::FairShare;
+use crate::timer::Timer;
 use crate::wire::Wire;
+use frames::{Frames, GOING_AWAY};
+
+/// How long a node that stops waits for the end of the current frame, and for the client's Close frame.
+const CLOSE_WITHIN: Duration = Duration::from_millis(500);
 
 /// The upstream's side of an upgraded connection.
 pub(crate) struct UpgradedStream {
@@ -50,6 +57,7 @@ pub(crate) struct Tunnel {
     timeouts: TunnelTimeouts,
     down: Direction,
     up: Direction,
+    closing: Timer,
 }
 
 impl Tunnel {
@@ -58,7 +66,8 @@ impl Tunnel {
         client.read_timer.clear();
         client.write_timer.clear();
         upgrade.wire.read_timer.clear();
-        Self { upgrade, timeouts, down: Direction::default(), up: Direction::default() }
+        let down = Direction { frames: Some(Frames::default()), ..Direction::default() };
+        Self { upgrade, timeouts, down, up: Direction::default(), closing: Timer::default() }
     }
 
     /// Copies bytes until both sides have closed, one fails, or nothing has moved for too long. True if both sides were
@@ -67,9 +76,14 @@ impl Tunnel {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        let Self { upgrade: UpgradedStream { wire: upstream, observer, idle }, timeouts, down, up } = self;
-        if observer.as_mut().is_some_and(|observer| observer.is_withdrawn(cx)) {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        let Self { upgrade: UpgradedStream { wire: upstream, observer, idle }, timeouts, down, up, closing } = self;
+        if let Some(observer) = observer.as_mut()
+            && observer.is_withdrawn(cx)
+        {
+            if !observer.is_going_away() {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+            }
+            down.is_going_away = true;
         }
         let to_upstream = up.poll(client, upstream, cx)?;
         let to_client = down.poll(upstream, client, cx)?;
@@ -83,10 +97,13 @@ impl Tunnel {
         }
         if up.is_closed && down.is_closed {
             let is_clean = !(up.has_failed || down.has_failed);
-            if let Some(observer) = observer.as_mut().filter(|_| is_clean) {
+            if let Some(observer) = observer.as_mut().filter(|_| is_clean && !down.is_going_away) {
                 observer.closed();
             }
             return Poll::Ready(Ok(is_clean));
+        }
+        if down.is_going_away && closing.poll_after(CLOSE_WITHIN, cx).is_ready() {
+            return Poll::Ready(Ok(false));
         }
         let mut is_late =
             client.read_timer.poll_after(idle.map_or(timeouts.idle_timeout, TimeLimit::time), cx).is_ready();
@@ -119,6 +136,10 @@ struct Direction {
     /// The target takes nothing any more. What it sent before is still copied in the other direction.
     has_failed: bool,
     share: FairShare,
+    /// Follows what the client has been sent, until our own Close frame.
+    frames: Option<Frames>,
+    /// The current frame is the source's last one.
+    is_going_away: bool,
 }
 
 impl Direction {
@@ -158,8 +179,17 @@ impl Direction {
         A: AsyncRead + AsyncWrite + Unpin,
         B: AsyncRead + AsyncWrite + Unpin,
     {
+        if let Some(frames) = self.frames.take_if(|frames| self.is_going_away && frames.pending() == 0) {
+            from.buffer.clear();
+            if !frames.has_close && !self.has_ended {
+                // The client echoes it, which tells the upstream.
+                from.buffer.extend_from_slice(GOING_AWAY);
+            }
+            self.has_ended = true;
+        }
+        let bytes_max = self.frames.as_ref().filter(|_| self.is_going_away).map_or(usize::MAX, Frames::pending);
         if !from.buffer.is_empty() {
-            let bytes = ready!(Pin::new(&mut to.io).poll_write(cx, &from.buffer)).map_err(CopyError::Write)?;
+            let bytes = ready!(self.write(&mut to.io, &from.buffer, bytes_max, cx)).map_err(CopyError::Write)?;
             if bytes == 0 {
                 return Poll::Ready(Err(CopyError::Write(io::ErrorKind::WriteZero.into())));
             }
@@ -180,7 +210,7 @@ impl Direction {
         }
         let io = &mut to.io;
         let mut wrote = Ok(0);
-        let read = ready!(from.poll_fill_via(cx, |bytes, cx| match Pin::new(io).poll_write(cx, bytes) {
+        let read = ready!(from.poll_fill_via(cx, |bytes, cx| match self.write(io, bytes, bytes_max, cx) {
             Poll::Ready(Ok(written)) => {
                 wrote = Ok(written as u64);
                 written
@@ -194,6 +224,20 @@ impl Direction {
         .map_err(CopyError::Read)?;
         self.has_ended = read == 0;
         Poll::Ready(wrote.map_err(CopyError::Write))
+    }
+
+    fn write<B: AsyncWrite + Unpin>(
+        &mut self,
+        to: &mut B,
+        bytes: &[u8],
+        bytes_max: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(to).poll_write(cx, &bytes[..bytes.len().min(bytes_max)]))?;
+        if let Some(frames) = &mut self.frames {
+            frames.advance(&bytes[..written]);
+        }
+        Poll::Ready(Ok(written))
     }
 }
 

@@ -73,6 +73,7 @@ use crate::{
     inbound::body,
     respond::{Code, Rejection},
     response_guard::{self, ResponseGuard},
+    shutdown::work,
 };
 
 /// The time limit of a call, with the questions that its server asks.
@@ -213,6 +214,18 @@ impl Done {
 
 fn unknown_method(message: &Message) -> Rejection {
     Rejection::new(Code::McpMethodUnknown, format!("the method `{}` is unknown", message.method_name()))
+}
+
+/// Makes a stopping node wait for a request that has a server work, or refuse it.
+pub(crate) fn begin(call: &Call, exchange: &Exchange) -> Result<(), Rejection> {
+    let (Some(message), Some(guard)) = (call.message.get(), &exchange.guard) else { return Ok(()) };
+    if !matches!(message.method, Method::CallTool | Method::GetPrompt | Method::ReadResource) {
+        return Ok(());
+    }
+    guard.begin_call(work::Kind::ToolCall).or_else(|refusal| {
+        // The node may be waiting for the very call that this one continues.
+        message.request_state().is_set().then(|| guard.set_kind(work::Kind::ToolCall)).ok_or(refusal)
+    })
 }
 
 /// Answers an allowed request.

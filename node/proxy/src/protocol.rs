@@ -29,6 +29,7 @@ use crate::{
     llm, mcp,
     respond::Rejection,
     response_guard::{self, ResponseGuard, ResponseSummary},
+    shutdown::work::Kind,
 };
 
 /// The protocol that a request speaks, with what is known of it.
@@ -151,6 +152,7 @@ pub(crate) async fn read(cx: RouteContext<'_>, exchange: &mut Exchange, reads: R
     if let (Some(call), Some(service)) = (exchange.request.protocol.mcp().cloned(), &route.mcp) {
         let reading = async {
             mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
+            mcp::begin(&call, exchange)?;
             body::buffer(exchange, route, reads).await?;
             mcp::target::find(cx, call, exchange, reads).await
         };
@@ -171,6 +173,10 @@ pub(crate) async fn read_body(
     if let (Protocol::Llm(call), Some(service)) = (&exchange.request.protocol, &route.llm) {
         let is_streamed = call.route.as_ref().is_some_and(|route| route.endpoint.is_file_or_batch());
         Box::pin(llm::admit::read(call.clone(), proxy, exchange, service)).await?;
+        // Before plugins, so that a call which a stopping node refuses uses up no limit.
+        if let Some(guard) = exchange.guard.as_ref().filter(|_| exchange.request.method == http::Method::POST) {
+            guard.begin_call(Kind::ModelCall)?;
+        }
         if is_streamed {
             // Rules read each request in it instead.
             return Ok(());
@@ -272,7 +278,10 @@ pub(crate) fn respond(mut guard: ResponseGuard, response: Response, deadline: Op
         Protocol::Llm(call) => llm::respond(call, guard, response, deadline),
         Protocol::Mcp(call) => mcp::respond(call, guard, response, deadline),
         Protocol::Http => response_guard::observe(guard, response, deadline),
-        Protocol::Grpc(call) => grpc::respond(call, guard, response, deadline),
+        Protocol::Grpc(call) => {
+            guard.exchange().guard.iter().for_each(|guard| guard.set_kind(Kind::Stream));
+            grpc::respond(call, guard, response, deadline)
+        }
     }
 }
 

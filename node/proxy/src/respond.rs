@@ -164,6 +164,9 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
         headers.append(&header::WWW_AUTHENTICATE, &challenge(&exchange.request, rejection.code));
     }
     headers.append_own(&header::CACHE_CONTROL, "no-store");
+    if rejection.code == Code::NodeStopping {
+        headers.append_own(&header::RETRY_AFTER, "3");
+    }
     let link = user_token::link(rejection);
     if let Some(link) = link {
         headers.try_append(&user_token::CONNECT, link.as_bytes());

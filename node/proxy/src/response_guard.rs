@@ -15,8 +15,11 @@ use super::{
     observe::{access_log::AccessLog, telemetry::traffic::Stopwatch},
     protocol,
     respond::{Code, Rejection},
-    shutdown,
+    shutdown::{self, event_stream::EventStream, work::Kind},
 };
+
+/// A longer response is a download, for which a stopping node waits longer.
+const SHORT_BYTES_MAX: u64 = 64 << 10;
 
 /// What the record of an exchange says of the response.
 #[derive(Debug, Clone, Default)]
@@ -156,7 +159,7 @@ impl Drop for Guarded {
             return;
         }
         if self.log.is_cut() && !self.summary.is_complete && self.exchange.outcome.rejection.is_none() {
-            self.exchange.outcome.rejection = Some(shutdown::rejection(&self.exchange.request));
+            self.exchange.outcome.rejection = Some(shutdown::rejection());
         }
         protocol::finish(&mut self.exchange);
         self.log.exchange(&mut self.exchange, &self.summary);
@@ -167,16 +170,40 @@ impl Drop for Guarded {
 /// Ties the guard to the response. The record is written when the response's body ends, whole or not, or after a 101
 /// when the connection ends. A body that isn't complete at `deadline` ends with an error.
 pub fn observe(guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
-    if response.upgrade.is_none() && !response.body.is_end() && guard.0.exchange.request.method != http::Method::HEAD {
+    let length = response.body.length();
+    if response.upgrade.is_none() && length != Some(0) && guard.0.exchange.request.method != http::Method::HEAD {
+        if length.is_none_or(|length| length > SHORT_BYTES_MAX) {
+            return observe_long(guard, response, deadline);
+        }
         response.body = Body::from_box(guard.hold_body(&mut response, deadline));
         return response;
     }
     let ResponseGuard(mut guarded) = guard;
     guarded.record_head(&response);
     match &mut response.upgrade {
-        Some(upgrade) => upgrade.observe(Box::new(ObservedUpgrade(guarded))),
+        Some(upgrade) => {
+            guarded.exchange.guard.iter().for_each(|guard| guard.set_kind(Kind::Stream));
+            upgrade.observe(Box::new(ObservedUpgrade(guarded)));
+        }
         None => guarded.summary.is_complete = true,
     }
+    response
+}
+
+/// The same for a stream or a download, which a stopping node must tell apart.
+fn observe_long(guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
+    let (exchange, headers) = (&guard.0.exchange, &response.headers);
+    let is_llm = exchange.request.protocol.is_llm();
+    let is_stream = !is_llm && headers.is_live();
+    exchange.guard.iter().for_each(|guard| guard.set_kind(if is_stream { Kind::Stream } else { Kind::Transfer }));
+    // The events that answer a POST are one result, which must not look complete.
+    let is_subscription = is_stream
+        && exchange.request.method == http::Method::GET
+        && response.body.length().is_none()
+        && headers.get("content-type").is_some_and(|found| found.starts_with(b"text/event-stream"))
+        && !headers.contains_key("content-encoding");
+    let body = Body::from_box(guard.hold_body(&mut response, deadline));
+    response.body = if is_subscription { body.transform(EventStream::default()) } else { body };
     response
 }
 
@@ -200,6 +227,10 @@ impl Observe for ObservedUpgrade {
 
     fn is_withdrawn(&mut self, cx: &mut Context<'_>) -> bool {
         self.0.check_access(cx).is_err()
+    }
+
+    fn is_going_away(&self) -> bool {
+        self.0.exchange.outcome.rejection.as_ref().is_some_and(|rejection| rejection.code == Code::NodeStopping)
     }
 }
 

@@ -1,26 +1,35 @@
-//! The phases in which a node ends its requests. Model calls get more time than others, since they are paid for.
+//! How a node ends its work when it stops or restarts.
+//!
+//! [`Phase`] says what happens to connections, and [`Stage`] what happens to requests. A member of a cluster closes its
+//! ports and then [drains](Shutdown::drain). A node that nobody stands in for [winds down](Shutdown::wind_down) with open
+//! ports. Either way, nothing is cut while the node still waits for something else.
+//!
+//! Requests pay nothing for this: workers begin to count their [`work`] only when the stop begins.
+
+pub(crate) mod event_stream;
+pub(crate) mod work;
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout_at},
 };
 
-use crate::{
-    exchange::Request,
-    respond::{Code, Rejection},
-};
+use self::work::{Counts, Stage};
+use crate::respond::{Code, Rejection};
 
-/// How often a node that waits for model calls counts them.
-const COUNT_EVERY: Duration = Duration::from_millis(50);
-/// How long the last bytes of model calls have to reach their callers.
+/// How long a restart serves everything, in the hope of a moment without calls.
+const QUIET_WITHIN: Duration = Duration::from_secs(60);
+/// How long it answers with `Connection: close` before it stops accepting, so that no busy connection is closed as idle.
+const ANNOUNCE_FOR: Duration = Duration::from_millis(500);
+/// How long the node waits for requests that began during its wait.
+pub const LAST_REQUESTS_WITHIN: Duration = Duration::from_secs(5);
+/// How long the last bytes of responses have to reach their callers.
 const LAST_BYTES_WITHIN: Duration = Duration::from_secs(1);
 
 /// A node passes these in order, and may skip some.
@@ -28,30 +37,32 @@ const LAST_BYTES_WITHIN: Duration = Duration::from_secs(1);
 pub enum Phase {
     #[default]
     Serving,
+    /// Connections are accepted, but not kept alive.
+    Announced,
     /// No connection is accepted, and requests in flight go on.
     Draining,
-    /// Only the model calls in flight go on.
-    ModelsOnly,
-    /// These end with an error too.
-    Interrupting,
     /// All connections are dropped.
     Closed,
 }
 
-/// How long requests may go on after draining has begun.
+/// How long a node waits for what is in flight.
 #[derive(Debug, Clone, Copy)]
 pub struct Timeouts {
+    /// For anything, including streams that may never end.
     pub requests: Duration,
-    /// Has no effect below that of other requests.
-    pub model_calls: Duration,
+    /// For calls of models and tools, transfers, and what it relays. At least `requests`.
+    pub long_work: Duration,
 }
 
 /// What the threads of a node share about its stop.
 #[derive(Default)]
 pub struct Shutdown {
     phase: watch::Sender<Phase>,
+    pub(crate) stage: watch::Sender<Stage>,
+    /// What each running worker has last counted, and in which stage.
+    pub(crate) counts: watch::Sender<BTreeMap<usize, (Stage, Counts)>>,
     is_forced: watch::Sender<bool>,
-    model_calls: AtomicUsize,
+    is_restart: AtomicBool,
 }
 
 impl Shutdown {
@@ -65,8 +76,13 @@ impl Shutdown {
         self.phase.subscribe().wait_for(|current| *current >= phase).await.ok(); // this holds the sender
     }
 
-    pub fn phase(&self) -> Phase {
-        *self.phase.borrow()
+    /// Says whether another program takes over the sockets.
+    pub fn set_restart(&self, is_restart: bool) {
+        self.is_restart.store(is_restart, Relaxed);
+    }
+
+    pub fn is_restart(&self) -> bool {
+        self.is_restart.load(Relaxed)
     }
 
     /// Ends all waiting for requests.
@@ -83,57 +99,99 @@ impl Shutdown {
         }
     }
 
-    /// The model calls in flight on all workers.
-    pub fn model_calls(&self) -> usize {
-        self.model_calls.load(Relaxed)
+    /// Whether a node that stops has work for which it waits beyond [`Timeouts::requests`].
+    pub fn has_long_work(&self) -> bool {
+        self.counts.borrow().values().any(|(_, counts)| counts.long > 0)
     }
 
-    /// Goes through the phases that follow [`Phase::Draining`], and returns when it is time to close.
-    pub async fn run(&self, timeouts: Timeouts) {
-        let deadline = Instant::now() + timeouts.model_calls;
-        self.unless_forced(sleep(timeouts.requests)).await;
-        let calls @ 1.. = self.model_calls() else { return };
-        self.enter(Phase::ModelsOnly);
-        tracing::info!(calls, "waiting for model calls, until modelDrainTimeout or a second signal");
-        let finished = async {
-            while self.model_calls() > 0 && Instant::now() < deadline {
-                sleep(COUNT_EVERY).await;
+    /// Waits for the work of a node whose ports are closed, and ends the rest.
+    pub async fn drain(&self, timeouts: Timeouts) {
+        let began = Instant::now();
+        self.advance(Stage::Waiting);
+        sleep(timeouts.requests).await;
+        let had_long_work = self.has_long_work();
+        self.log_long_work();
+        self.wait_for_none(began + timeouts.long_work, |counts| counts.long).await;
+        self.end_overdue().await;
+        if had_long_work {
+            sleep(LAST_BYTES_WITHIN).await;
+        }
+    }
+
+    /// Waits for the work of a node that goes on serving, until only short requests are left.
+    pub async fn wind_down(&self, timeouts: Timeouts) {
+        let began = Instant::now();
+        let mut deadline = began + timeouts.long_work;
+        self.advance(if self.is_restart() { Stage::Waiting } else { Stage::RefusingModels });
+        self.wait_for_none(began + timeouts.requests.min(QUIET_WITHIN), |counts| {
+            counts.earlier + counts.earlier_models
+        })
+        .await;
+        self.wait_for_none(began + timeouts.requests, |counts| counts.earlier).await;
+        self.log_long_work();
+        self.wait_for_none(deadline, |counts| counts.earlier_long).await;
+        if self.is_restart() {
+            let patience = deadline.min(began + QUIET_WITHIN);
+            let busy = |counts: &Counts| counts.models + counts.tools + counts.slow;
+            if self.wait_for_none(patience, busy).await {
+                self.announce().await;
+                self.wait_for_none(patience, busy).await;
             }
-        };
-        self.unless_forced(finished).await;
-        self.interrupt().await;
+        }
+        // The calls that it has admitted get their whole time, unless a signal has turned the restart into a stop.
+        if self.is_restart() {
+            deadline = Instant::now() + timeouts.long_work;
+        }
+        self.advance(Stage::RefusingModels);
+        self.wait_for_none(deadline, |counts| counts.models).await;
+        self.advance(Stage::RefusingCalls);
+        self.wait_for_none(deadline, |counts| counts.tools).await;
+        let last = (began + timeouts.requests).max(Instant::now() + LAST_REQUESTS_WITHIN);
+        self.wait_for_none(last.min(deadline), |counts| counts.slow).await;
+        self.end_overdue().await;
+        if self.is_restart() {
+            self.announce().await;
+        }
+        self.advance(Stage::Closing);
     }
 
     /// Ends all requests with an error, and gives that time to be sent.
     pub async fn interrupt(&self) {
-        if let calls @ 1.. = self.model_calls() {
-            tracing::warn!(calls, "interrupting model calls");
+        self.advance(Stage::Interrupting);
+        self.wait_for_none(Instant::now() + LAST_BYTES_WITHIN, |counts| counts.interrupted).await;
+    }
+
+    fn advance(&self, stage: Stage) {
+        self.stage.send_modify(|current| *current = stage.max(*current));
+    }
+
+    async fn announce(&self) {
+        if *self.phase.borrow() < Phase::Announced {
+            self.enter(Phase::Announced);
+            sleep(ANNOUNCE_FOR).await;
         }
-        self.enter(Phase::Interrupting);
-        sleep(LAST_BYTES_WITHIN).await;
     }
-}
 
-/// Counts a model call until it is dropped.
-pub(crate) struct ModelCall(Arc<Shutdown>);
-
-impl ModelCall {
-    pub fn new(shutdown: &Arc<Shutdown>) -> Self {
-        shutdown.model_calls.fetch_add(1, Relaxed);
-        Self(shutdown.clone())
+    async fn end_overdue(&self) {
+        self.advance(Stage::Ending);
+        self.wait_for_none(Instant::now() + work::SPREAD + LAST_BYTES_WITHIN, |counts| counts.overdue).await;
     }
-}
 
-impl Drop for ModelCall {
-    fn drop(&mut self) {
-        self.0.model_calls.fetch_sub(1, Relaxed);
+    fn log_long_work(&self) {
+        if self.has_long_work() {
+            tracing::info!("waiting for model calls and other long work, until modelDrainTimeout or a second signal");
+        }
+    }
+
+    /// Returns whether all workers have counted none in the current stage before the deadline.
+    async fn wait_for_none(&self, deadline: Instant, count: fn(&Counts) -> usize) -> bool {
+        let (stage, mut workers) = (*self.stage.borrow(), self.counts.subscribe());
+        let none = workers.wait_for(|all| all.values().all(|(seen, counts)| *seen >= stage && count(counts) == 0));
+        timeout_at(deadline, none).await.is_ok()
     }
 }
 
 /// Why a request ends that the node waits for no longer.
-pub(crate) fn rejection(request: &Request) -> Rejection {
-    match request.protocol.is_llm() {
-        true => Rejection::new(Code::NodeStopping, "the node stopped before the model had finished"),
-        false => Rejection::new(Code::RequestTimeout, "the node stopped after drainTimeout"),
-    }
+pub(crate) fn rejection() -> Rejection {
+    Rejection::new(Code::NodeStopping, "the node stopped or restarted before the request had finished")
 }

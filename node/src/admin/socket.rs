@@ -1,11 +1,12 @@
 //! `node.sock` in the data directory: lets the owner of this machine ask the node for its status, a join token or a way
 //! back in, whatever policies and tokens say.
 //!
-//! One line of JSON each way. The file's mode is the only protection: whoever may open it may also read the data
-//! directory, which holds the whole cluster.
+//! One line of JSON each way, and another for the result of a restart. The file's mode is the only protection: whoever may
+//! open it may also read the data directory, which holds the whole cluster.
 
 use std::{
     fs::{File, TryLockError},
+    io::Write,
     os::{
         fd::{AsRawFd, OwnedFd},
         unix::net::UnixListener as StdListener,
@@ -15,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -31,6 +32,7 @@ use crate::{
     cluster::{server::JoinTokenIssuer, wiped},
     pod::Pod,
     served::Served,
+    system::{handover, restart::program},
     tasks::Tasks,
 };
 
@@ -48,7 +50,10 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 const STARTED_WITHIN: Duration = Duration::from_secs(10);
 /// How long a node that was just started may take to open its socket.
 const OPENED_WITHIN: Duration = Duration::from_secs(1);
+const ENDING: &str = "the node is already stopping or restarting";
 const CALLS_MAX: usize = 16;
+/// How all versions begin their refusal of a request that they don't know.
+const UNREADABLE: &str = "the request can't be read";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
@@ -73,6 +78,8 @@ enum Request {
     },
     /// A pod starts again as a cluster of its own.
     Recover,
+    /// The node runs its program anew, and keeps its sockets.
+    Restart,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,7 +87,7 @@ struct Passphrase(#[serde(with = "wiped")] Zeroizing<String>);
 
 impl Request {
     fn timeout(&self) -> Duration {
-        if matches!(self, Self::Found { .. } | Self::Recover) { REPAIR_TIMEOUT } else { ANSWER_TIMEOUT }
+        if matches!(self, Self::Found { .. } | Self::Recover | Self::Restart) { REPAIR_TIMEOUT } else { ANSWER_TIMEOUT }
     }
 }
 
@@ -92,6 +99,8 @@ enum Response {
     Status(Box<Status>),
     Founded { warnings: Vec<String> },
     Recovering,
+    Restarting { program: PathBuf },
+    Restarted { version: String },
     Refused(String),
 }
 
@@ -144,6 +153,7 @@ impl AdminSocket {
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             bail!("the data directory `{}` is in use by another process", data_dir.display());
         }
+        served.data_dir.get_or_init(|| data_dir.to_owned());
         let mut serving = Tasks::new(&served.monitor);
         match listen(&directory) {
             Ok(listener) => serving.restarting("admin_socket", (Arc::new(listener), served, pod), accept),
@@ -189,14 +199,14 @@ async fn accept((listener, served, pod): (Arc<UnixListener>, Arc<Served>, Option
     }
 }
 
-async fn serve(stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result<()> {
+async fn serve(mut stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result<()> {
     let by =
         stream.peer_cred().map_or_else(|_| "an unknown system user".to_owned(), |peer| format!("uid {}", peer.uid()));
-    let (reading, mut writing) = stream.into_split();
+    let (reading, mut writing) = stream.split();
     let mut line = Zeroizing::new(String::new());
     timeout(TRANSFER_TIMEOUT, BufReader::new(reading.take(REQUEST_BYTES_MAX)).read_line(&mut line)).await??;
     let response = match serde_json::from_str::<Request>(&line) {
-        Err(error) => Response::Refused(format!("the request can't be read: {error}")),
+        Err(error) => Response::Refused(format!("{UNREADABLE}: {error}")),
         Ok(request) => match timeout(request.timeout(), Box::pin(answer(served, pod, request, &by))).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => Response::Refused(format!("{error:#}")),
@@ -208,7 +218,29 @@ async fn serve(stream: UnixStream, served: &Served, pod: Option<&Pod>) -> Result
     let mut answer = Zeroizing::new(serde_json::to_vec(&response)?);
     answer.push(b'\n');
     timeout(TRANSFER_TIMEOUT, writing.write_all(&answer)).await??;
+    if matches!(response, Response::Restarting { .. }) {
+        let requester = stream.into_std()?;
+        // Of two at once, the first wins.
+        served.is_ending.send_modify(|is_ending| match std::mem::replace(is_ending, true) {
+            true => tell(&requester, &Response::Refused(ENDING.to_owned())),
+            false => drop(handover::replace_requester(Some(requester))),
+        });
+    }
     Ok(())
+}
+
+fn tell(mut requester: &std::os::unix::net::UnixStream, response: &Response) {
+    if let Ok(line) = serde_json::to_string(response) {
+        writeln!(requester, "{line}").ok(); // it may have left
+    }
+}
+
+/// Tells the command that waits for a restart, if there is one, that it has succeeded or why not.
+pub fn report_restart(failure: Option<String>) {
+    let restarted = Response::Restarted { version: env!("CARGO_PKG_VERSION").to_owned() };
+    if let Some(requester) = handover::replace_requester(None) {
+        tell(&requester, &failure.map_or(restarted, Response::Refused));
+    }
 }
 
 async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) -> Result<Response> {
@@ -225,6 +257,18 @@ async fn answer(served: &Served, pod: Option<&Pod>, request: Request, by: &str) 
         Request::Recover => {
             tracing::warn!(by, "this pod is asked to recover its cluster");
             Box::pin(pod()?.recover(served)).await.map(|()| Response::Recovering)
+        }
+        Request::Restart => {
+            ensure!(
+                handover::is_possible(),
+                "only a node of `octelium-node start` can restart. A quickstart has its demo upstreams in the same process: stop it \
+                 and run it again, which keeps its data"
+            );
+            started().await?;
+            ensure!(!*served.is_ending.borrow(), ENDING);
+            super::restart::check(served).await.context("the node keeps running as it was")?;
+            tracing::info!(by, program = %program().display(), "restarting");
+            Ok(Response::Restarting { program: program().to_owned() })
         }
         Request::Status => Ok(Response::Status(Box::new(served.status().await))),
         Request::CreateToken { ttl_seconds } => {
@@ -330,6 +374,38 @@ pub(crate) async fn recover(data_dir: &Path) -> Result<()> {
         Response::Recovering => Ok(()),
         _ => unexpected(),
     }
+}
+
+/// No node can be asked to restart, so whoever runs it has to stop and start it.
+#[derive(Debug, thiserror::Error)]
+pub enum RestartUnavailable {
+    #[error("no node runs with the data directory {} on this machine, or it belongs to another user", .0.display())]
+    NoNode(PathBuf, #[source] std::io::Error),
+    #[error("the running node is too old for this command: stop it and start it")]
+    OldNode,
+}
+
+/// Has the node restart, and calls `checked` with its program when that has passed its check. Returns the new version.
+///
+/// # Errors
+/// [`RestartUnavailable`], or why the check or the new start has failed.
+pub async fn restart(data_dir: &Path, checked: impl Fn(&Path)) -> Result<String> {
+    let no_node = |error| RestartUnavailable::NoNode(data_dir.to_owned(), error);
+    let directory = File::open(data_dir).map_err(no_node)?;
+    let mut stream = UnixStream::connect(short(&directory)).await.map_err(no_node)?;
+    stream.write_all(format!("{}\n", serde_json::to_string(&Request::Restart)?).as_bytes()).await?;
+    // The node's own timeouts limit the wait.
+    let mut lines = BufReader::new(stream.take(ANSWER_BYTES_MAX)).lines();
+    while let Some(line) = lines.next_line().await? {
+        match serde_json::from_str(&line).context("reading the node's answer")? {
+            Response::Restarting { program } => checked(&program),
+            Response::Restarted { version } => return Ok(version),
+            Response::Refused(reason) if reason.starts_with(UNREADABLE) => bail!(RestartUnavailable::OldNode),
+            Response::Refused(reason) => bail!(reason),
+            _ => return unexpected(),
+        }
+    }
+    bail!("the node has stopped instead of restarting: see its log")
 }
 
 /// Asks the node for its status.

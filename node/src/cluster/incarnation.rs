@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 
-use crate::data_dir::write;
+use crate::{data_dir::write, system::handover};
 
 /// A start that wasn't heard for this long is over. A node that is killed and started again at once has to wait for
 /// that.
@@ -29,7 +29,7 @@ const REFUSED: &str = "starts.refused";
 pub struct Incarnation {
     /// Higher than that of each start before.
     pub number: u64,
-    /// Tells two starts with one number apart, which copies of a data directory make.
+    /// Tells two starts with one number apart, which copies of a data directory make. `octelium-node restart` keeps it.
     pub random: u64,
 }
 
@@ -49,7 +49,7 @@ impl Incarnation {
         };
         let number: u64 = last + 1;
         write(&file, number.to_string().as_bytes(), 0o600)?;
-        let (random, _) = uuid::Uuid::new_v4().as_u64_pair();
+        let random = handover::process_id(uuid::Uuid::new_v4().as_u64_pair().0);
         Ok(Self { number, random })
     }
 
@@ -96,14 +96,15 @@ pub struct Incarnations(Mutex<HashMap<u64, (Incarnation, Instant)>>);
 
 impl Incarnations {
     /// Whether to listen to this start of a node: to the known one, or to a later one once the known one was silent for
-    /// [`SILENT`].
+    /// [`SILENT`]. A later one in the same process needn't wait, since it has replaced the known one.
     pub fn may_speak(&self, node: u64, incarnation: Incarnation, now: Instant) -> bool {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED && !known.contains_key(&node) {
             return true;
         }
         let (latest, heard) = known.entry(node).or_insert((incarnation, now));
-        let is_successor = incarnation.number >= latest.number && now.duration_since(*heard) >= SILENT;
+        let is_over = incarnation.random == latest.random || now.duration_since(*heard) >= SILENT;
+        let is_successor = incarnation.number >= latest.number && is_over;
         if incarnation != *latest && !is_successor {
             return false;
         }
@@ -145,6 +146,7 @@ mod tests {
         assert!(may(1, 5, 1, 0) && may(1, 5, 1, 1_000));
         assert!(!may(1, 5, 2, 1_500) && !may(1, 6, 2, 1_500), "a copy, while the other one is heard");
         assert!(may(2, 1, 1, 1_500));
+        assert!(may(2, 2, 1, 1_501) && !may(2, 1, 1, 1_502), "a restart within one process");
         assert!(!may(1, 4, 1, 9_000), "older than what is known, and so put back from a backup");
         assert!(may(1, 6, 3, 9_000), "a successor, once the one before is silent");
         assert!(!may(1, 5, 1, 60_000), "it was put to sleep, and comes too late");

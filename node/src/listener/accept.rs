@@ -2,10 +2,12 @@
 
 use std::{
     io,
-    net::{Shutdown, SocketAddr},
+    net::{Shutdown, SocketAddr, TcpStream},
 };
 
 use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::system::handover::{self, Inherited};
 
 /// The most connections that wait in one accept queue.
 pub const BACKLOG: i32 = 1024;
@@ -22,6 +24,39 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     socket.set_tcp_nodelay(true)?; // accepted connections inherit it
     socket.bind(&address.into())?;
     Ok(socket)
+}
+
+/// A worker's socket, with its part of the connections that the node had accepted there before it restarted.
+pub struct Bound {
+    pub socket: Socket,
+    pub accepted: Vec<TcpStream>,
+}
+
+/// At least one socket for each worker. After a restart with fewer workers there are more, since closing one would reset
+/// the connections in its queue.
+///
+/// # Errors
+/// If the address can't be had.
+pub fn bind_all(mut address: SocketAddr, workers: usize) -> io::Result<Vec<Bound>> {
+    let Inherited { listeners: mut sockets, connections } = handover::take(address);
+    // Workers share a port. Another process or listener could share it too, and would take a part of the connections.
+    if sockets.is_empty() && address.port() != 0 {
+        probe(address)?;
+    }
+    while sockets.len() < workers {
+        let socket = match sockets.first() {
+            // It was the listener of another setting.
+            Some(first) if !first.reuse_port()? => first.try_clone()?,
+            _ => bind(address)?,
+        };
+        address = socket.local_addr()?.as_socket().unwrap_or(address); // port 0: the others take the one that was found
+        sockets.push(socket);
+    }
+    let mut all: Vec<_> = sockets.into_iter().map(|socket| Bound { socket, accepted: Vec::new() }).collect();
+    for (index, connection) in connections.into_iter().enumerate() {
+        all[index % workers].accepted.push(connection);
+    }
+    Ok(all)
 }
 
 /// Opens the accept queue: from now on callers can connect.

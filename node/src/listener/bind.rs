@@ -3,23 +3,25 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
-use socket2::Socket;
 
 use super::{
-    accept::{bind, listen, probe},
+    accept::{Bound, bind_all, listen},
     worker::ListenSocket,
 };
-use crate::config::{Config, Listen};
+use crate::{
+    config::{Config, Listen},
+    system::handover,
+};
 
-/// A worker's socket that is bound, but to which callers can't connect yet.
+/// A worker's socket that is bound, but to which callers can't connect yet, unless the node has restarted.
 pub struct BoundSocket {
-    socket: Socket,
+    bound: Bound,
     listen: Listen,
 }
 
 impl BoundSocket {
     pub fn open(self) -> std::io::Result<ListenSocket> {
-        Ok(ListenSocket { listener: listen(self.socket)?, listen: self.listen })
+        Ok(ListenSocket { listener: listen(self.bound.socket)?, accepted: self.bound.accepted, listen: self.listen })
     }
 }
 
@@ -27,17 +29,16 @@ impl BoundSocket {
 pub fn addresses(config: &Config) -> Result<(Vec<Listen>, Vec<Vec<BoundSocket>>)> {
     let mut addresses = Vec::new();
     let mut sockets: Vec<Vec<BoundSocket>> = (0..config.workers).map(|_| Vec::new()).collect();
-    for listen in &config.listen {
-        let mut address: SocketAddr = listen.address;
-        // Workers share a port. Another process could share it too, and would take a part of the connections.
-        if address.port() != 0 {
-            probe(address).map_err(|error| unavailable(address, error))?;
-        }
-        for of_worker in &mut sockets {
-            let socket = bind(address).map_err(|error| unavailable(address, error))?;
-            let taken = socket.local_addr()?.as_socket(); // port 0: the others take the one that was found
-            address = taken.context("a TCP socket has an address")?;
-            of_worker.push(BoundSocket { socket, listen: listen.clone() });
+    for (index, listen) in config.listen.iter().enumerate() {
+        let name = listen.to_string();
+        let namesakes = config.listen[..index].iter().filter(|other| other.to_string() == name).count();
+        let setting = format!("listen {name} {namesakes}");
+        let address = handover::resolve(&setting, listen.address);
+        let all = bind_all(address, config.workers).map_err(|error| unavailable(address, error))?;
+        let address = all[0].socket.local_addr()?.as_socket().context("a TCP socket has an address")?;
+        handover::note(&setting, address);
+        for (index, bound) in all.into_iter().enumerate() {
+            sockets[index % config.workers].push(BoundSocket { bound, listen: listen.clone() });
         }
         addresses.push(Listen { address, ..listen.clone() });
     }

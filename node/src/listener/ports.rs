@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     future::pending,
     io,
-    net::{IpAddr, SocketAddr, TcpListener},
+    net::{IpAddr, SocketAddr, TcpListener, TcpStream},
     sync::Arc,
     time::Duration,
 };
@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use super::{
-    accept::{bind, listen, probe},
+    accept::{Bound, bind_all, listen},
     port_tls::{AuthoritiesError, PortTls},
 };
 use crate::certificates::listeners::ListenerCertificates;
@@ -47,6 +47,8 @@ pub struct OpenPort {
     pub number: u16,
     /// Listening, not blocking.
     pub socket: TcpListener,
+    /// Connections from before a restart.
+    pub accepted: Vec<TcpStream>,
     /// The port is to be closed when the sender is gone.
     pub terms: watch::Receiver<Terms>,
 }
@@ -140,12 +142,14 @@ impl Binder {
             return Err(PortError::TooMany(self.ports_max));
         }
         let terms = watch::Sender::new(self.terms(port)?);
-        let permits = self.workers.iter().map(mpsc::Sender::try_reserve).collect::<Result<Vec<_>, _>>();
-        let permits = permits.map_err(|_| PortError::WorkerBusy)?;
         let address = SocketAddr::new(self.ip, port.local_port);
-        let sockets = self.sockets(address).map_err(|error| PortError::Unavailable(address, error))?;
-        for (permit, socket) in permits.into_iter().zip(sockets) {
-            permit.send(OpenPort { number: port.local_port, socket, terms: terms.subscribe() });
+        let unavailable = |error| PortError::Unavailable(address, error);
+        let sockets = bind_all(address, self.workers.len()).map_err(unavailable)?;
+        // After a failure, the workers close theirs, as `terms` is dropped.
+        for (worker, Bound { socket, accepted }) in self.workers.iter().cycle().zip(sockets) {
+            let socket = listen(socket).map_err(unavailable)?;
+            let part = OpenPort { number: port.local_port, socket, accepted, terms: terms.subscribe() };
+            worker.try_send(part).map_err(|_| PortError::WorkerBusy)?;
         }
         open.insert(port.local_port, terms);
         Ok(())
@@ -154,11 +158,5 @@ impl Binder {
     fn terms(&self, port: &Port) -> Result<Terms, AuthoritiesError> {
         let tls = port.is_tls.then(|| PortTls::new(port, &self.certificates)).transpose()?;
         Ok(Terms { id: port.terms, tls })
-    }
-
-    fn sockets(&self, address: SocketAddr) -> io::Result<Vec<TcpListener>> {
-        // Workers share a port. So could another process, or one of the node's own listeners.
-        probe(address)?;
-        self.workers.iter().map(|_| listen(bind(address)?)).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! One worker: a thread, its runtime, its listeners, its connections.
 
+mod drain;
 mod ports;
 mod tunneled;
 
@@ -52,7 +53,6 @@ use tokio::{
 };
 
 use super::{
-    accept::BACKLOG,
     ports::OpenPort,
     proxy_protocol,
     throttled_warning::ThrottledWarning,
@@ -147,6 +147,8 @@ pub struct Parts {
 pub struct ListenSocket {
     /// Listening, not blocking.
     pub listener: std::net::TcpListener,
+    /// Connections from before a restart.
+    pub accepted: Vec<std::net::TcpStream>,
     /// What is spoken there.
     pub listen: Listen,
 }
@@ -245,6 +247,7 @@ async fn run(
     let (mut loops, mut acceptors) = (JoinSet::new(), JoinSet::new());
     let mut names = vec![
         ("flush", loops.spawn_local(flush_and_sweep(server.clone(), index))),
+        ("shutdown", loops.spawn_local(in_flight.clone().follow_shutdown(index))),
         ("views", loops.spawn_local(follow_views(server.parts.views.clone(), in_flight))),
         ("fair_share", loops.spawn_local(octelium_http1::fair_share::run_scheduler())),
         ("write_batch", loops.spawn_local(octelium_http1::write_batch::run_writer())),
@@ -257,7 +260,7 @@ async fn run(
     for socket in sockets {
         let listener = TcpListener::from_std(socket.listener)?;
         tcp::keep_alive(&listener)?;
-        acceptors.spawn_local(accept(server.clone(), listener, socket.listen));
+        acceptors.spawn_local(accept(server.clone(), listener, socket.accepted, socket.listen));
     }
     acceptors.spawn_local(ports::serve(server.clone(), opened));
     let failed = tokio::select! {
@@ -272,15 +275,10 @@ async fn run(
     }
     server.drain.announce();
     while acceptors.join_next().await.is_some() {}
-    let drained = async {
-        tokio::time::timeout(IN_FLIGHT_GRACE, server.open_connections.all_closed()).await.ok();
-        server.drain.fire();
-        server.open_connections.all_closed().await;
-    };
     tokio::select! {
         biased;
-        () = drained => {}
-        () = server.proxy.in_flight.follow_shutdown() => {
+        () = drain::finished(&server) => {}
+        () = server.parts.shutdown.reached(Phase::Closed) => {
             access_log.cut();
             let connections = server.open_connections.count.get();
             tracing::warn!(connections, "connections were cut: they took longer than drainTimeout");
@@ -439,7 +437,6 @@ struct Listening {
     is_redirected: bool,
     /// See [`Peer::service_host`].
     service_host: Option<Rc<str>>,
-    /// The worker's, or at the port of a Gateway its own.
     drain: Drain,
     /// Set at the port of a Gateway.
     port: Option<ports::AtPort>,
@@ -452,20 +449,25 @@ impl Listening {
     }
 }
 
-async fn accept(server: Rc<Server>, listener: TcpListener, listen: Listen) {
+async fn accept(server: Rc<Server>, listener: TcpListener, accepted: Vec<std::net::TcpStream>, listen: Listen) {
     let domain = server.parts.views.routes.load().domain.clone();
     // The name with the Namespace, as the short one may belong to a Namespace instead.
     let hosts = listen.service.as_ref().map(|service| name::hosts(service, &domain).public);
     let service_host = hosts.and_then(|hosts| hosts.into_iter().next()).map(Rc::from);
     let Listen { is_tls, is_proxied, is_redirected, .. } = listen;
-    let drain = server.drain.clone();
+    let drain = Drain::new();
     let listen = Rc::new(Listening { is_tls, is_proxied, is_redirected, service_host, drain, port: None });
+    serve_accepted(&server, accepted, &listen);
     accept_until_drained(&server, &listener, &listen).await;
-    accept_queued(&server, listener, &listen);
+    drain::release(&server, listener, &listen);
 }
 
 async fn accept_until_drained(server: &Rc<Server>, listener: &TcpListener, listen: &Rc<Listening>) {
-    let mut drained = pin!(server.parts.shutdown.reached(Phase::Draining));
+    let mut drained = pin!(async {
+        server.parts.shutdown.reached(Phase::Announced).await;
+        listen.drain.announce();
+        server.parts.shutdown.reached(Phase::Draining).await;
+    });
     while !server.drain.is_announced() {
         let accepted = tokio::select! {
             biased;
@@ -488,11 +490,13 @@ async fn accept_until_drained(server: &Rc<Server>, listener: &TcpListener, liste
     }
 }
 
-/// Callers in the accept queue may have sent a request, so they are served. Later ones are refused, as the socket is closed then.
-fn accept_queued(server: &Rc<Server>, listener: TcpListener, listen: &Rc<Listening>) {
-    let Ok(listener) = listener.into_std() else { return };
-    for _ in 0..BACKLOG {
-        let Ok((stream, address)) = listener.accept() else { return };
+fn serve_accepted(
+    server: &Rc<Server>,
+    accepted: impl IntoIterator<Item = std::net::TcpStream>,
+    listen: &Rc<Listening>,
+) {
+    for stream in accepted {
+        let Ok(address) = stream.peer_addr() else { continue };
         if let Ok(stream) = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream)) {
             serve_or_refuse(server, stream, address, listen);
         }
@@ -632,10 +636,13 @@ async fn has_first_byte(server: &Server, stream: &TcpStream, drain: &Drain) -> b
     // Peeking is needed: a socket may be reported readable without data.
     let peeking = tokio::time::timeout(server.parts.handshake_timeout, stream.peek(&mut first));
     tokio::select! {
-        biased;
-        peeked = peeking => matches!(peeked, Ok(Ok(1..))),
-        () = drain.fired() => false,
+            biased;
+            peeked = peeking => matches!(peeked, Ok(Ok(1..))),
+            () = drain.fired() => {
+     drain.offer(stream);
+     false
     }
+        }
 }
 
 /// Waits for the first bytes within TLS, for HTTP/2 and the control API, where the client speaks first.
@@ -670,10 +677,13 @@ async fn begins_http2(server: &Server, io: &mut Downstream, drain: &Drain) -> Op
     let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
     let mut seen = BytesMut::new();
     let read = tokio::select! {
-        biased;
-        read = tokio::time::timeout(idle_timeout, io.read_ahead(&mut seen)) => read,
-        () = drain.fired() => return None,
-    };
+            biased;
+            read = tokio::time::timeout(idle_timeout, io.read_ahead(&mut seen)) => read,
+            () = drain.fired() => {
+     drain.offer(&*io);
+     return None;
+    }
+        };
     if read.ok()?.ok()? == 0 {
         return None;
     }

@@ -162,7 +162,9 @@ pub async fn look(replica: &Replica, peers: &BTreeMap<u64, Peer>) -> Cluster {
     let is_refused = statuses.iter().any(|(_, status)| matches!(status, Err(StatusError::NotMember(_))));
     let told = statuses.into_iter().map(|(member, status)| {
         let peer = peers.get(&member.id);
-        node(member, status, peer)
+        let is_stopping = replica.is_stopping(member.id)
+            || status.as_ref().map_or_else(|_| replica.has_announced_stop(member.id), |status| status.is_stopping);
+        node(member, status, peer, is_stopping)
     });
     let mut nodes: Vec<Node> = told.collect();
     nodes.sort_by(|a, b| a.id.cmp(&b.id));
@@ -209,7 +211,7 @@ fn warning(nodes: &[Node]) -> String {
     String::new()
 }
 
-fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>) -> Node {
+fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>, is_stopping: bool) -> Node {
     let role = match &member {
         Member { is_leader: true, .. } => Role::Leader,
         Member { is_voter: true, .. } => Role::Voter,
@@ -237,6 +239,8 @@ fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>
         unreachable_reason,
         clock_skew_milliseconds: None,
         is_disk_full: status.is_disk_full,
+        disk_stall_milliseconds: u64::try_from(status.disk_stall.as_millis()).unwrap_or(u64::MAX),
+        is_stopping,
     }
 }
 

@@ -56,8 +56,8 @@ pub struct Settings {
     pub heartbeat: Duration,
     /// How long requests under way have when the node stops.
     pub drain_timeout: Duration,
-    /// Whether this node has model calls in flight, for which it waits longer.
-    pub has_model_calls: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Whether this node has calls, transfers or relayed connections, for which it waits longer.
+    pub has_long_work: Box<dyn Fn() -> bool + Send + Sync>,
     /// Whether this node has heard no leader for too long to know which Sessions are valid.
     pub is_view_too_old: Box<dyn Fn() -> bool + Send + Sync>,
     /// Makes what listens inside a tunnel, for the client with this address.

@@ -98,6 +98,9 @@ impl NodeRow {
             },
             state: match () {
                 () if !node.is_reachable => state("bad", "Unreachable"),
+                () if node.is_disk_full => state("bad", "Disk full"),
+                () if node.disk_stall_milliseconds > 0 => state("bad", "Disk stalled"),
+                () if node.is_stopping => state("warn", "Stopping"),
                 () if node.is_drained => state("warn", "Drained"),
                 // Gossip says nothing of the node that answers.
                 () if node.is_heard == Some(true) && !node.is_ready => state("warn", "Not ready"),

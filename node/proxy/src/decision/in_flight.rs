@@ -5,6 +5,8 @@
 //! view is published, the worker compares the slots with it, which is cheap, and wakes the requests for which something
 //! has changed. Each of these repeats the checks of its start, as it holds all that they need.
 
+mod drain;
+
 use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
@@ -15,6 +17,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
+use http::Method;
 use octelium_actors::{
     Views,
     router::{Access, Hosts, Route},
@@ -32,7 +35,10 @@ use crate::{
     identity::{bearer, view_age::ViewAge},
     inbound::{body, routed},
     respond::{Code, Rejection},
-    shutdown::{self, ModelCall, Phase, Shutdown},
+    shutdown::{
+        self, Shutdown,
+        work::{Kind, Stage, Work},
+    },
 };
 
 /// How often rules that read the time are evaluated again.
@@ -43,8 +49,9 @@ pub struct InFlight {
     views: Views,
     view_age: ViewAge,
     shutdown: Arc<Shutdown>,
-    /// A copy of its phase, which requests read without a lock.
-    phase: Cell<Phase>,
+    /// A copy of its stage, which requests read without a lock.
+    stage: Cell<Stage>,
+    holds: drain::Holds,
     /// Counts how often the slots were compared with the views.
     epoch: Cell<u64>,
     inner: RefCell<Inner>,
@@ -88,6 +95,7 @@ struct Slot {
     is_handed_over: bool,
     /// Whether the request must be checked again.
     is_due: bool,
+    work: Work,
     /// Wakes the request's task.
     waker: Option<Waker>,
 }
@@ -104,6 +112,7 @@ impl Slot {
             is_routed: request.routed.is_some(),
             is_handed_over: request.is_handed_over(),
             is_due: false,
+            work: Work::default(),
             waker: None,
         }
     }
@@ -132,7 +141,15 @@ fn ends_unix(session: &SessionEntry) -> i64 {
 impl InFlight {
     /// No request yet.
     pub fn new(views: Views, view_age: ViewAge, shutdown: Arc<Shutdown>) -> Self {
-        Self { views, view_age, shutdown, phase: Cell::default(), epoch: Cell::new(0), inner: RefCell::default() }
+        Self {
+            views,
+            view_age,
+            shutdown,
+            stage: Cell::default(),
+            holds: drain::Holds::default(),
+            epoch: Cell::new(0),
+            inner: RefCell::default(),
+        }
     }
 
     /// The number of comparisons so far. A request notes it before it reads the first view.
@@ -149,9 +166,8 @@ impl InFlight {
     /// Takes a slot for a request whose Service and caller are known.
     pub fn enter(self: &Rc<Self>, exchange: &Exchange, route: &Arc<Route>) -> RevocationGuard {
         let mut slot = Slot::of(&exchange.request, exchange.session(), route);
-        let is_late = self.phase.get() >= Phase::ModelsOnly;
         // A comparison since the request began has missed this slot.
-        slot.is_due = exchange.epoch != self.epoch.get() || is_late;
+        slot.is_due = exchange.epoch != self.epoch.get();
         let inner = &mut *self.inner.borrow_mut();
         if inner.slots.len() == inner.free.len() || slot.ends_unix < inner.first_end_unix {
             inner.first_end_unix = slot.ends_unix;
@@ -173,21 +189,7 @@ impl InFlight {
             session: None,
             route: None,
             share: None,
-            model_call: (exchange.request.protocol.is_llm() && !is_late).then(|| ModelCall::new(&self.shutdown)),
         }
-    }
-
-    /// Ends requests as the phases of the node's stop require, and returns in the last one.
-    pub async fn follow_shutdown(&self) {
-        for phase in [Phase::ModelsOnly, Phase::Interrupting] {
-            self.shutdown.reached(phase).await;
-            if self.shutdown.phase() == Phase::Closed {
-                return;
-            }
-            self.phase.set(phase);
-            self.inner.borrow_mut().slots.iter_mut().flatten().for_each(Slot::schedule);
-        }
-        self.shutdown.reached(Phase::Closed).await;
     }
 
     /// Compares the slots with the views, and wakes the requests whose Session or route has changed.
@@ -259,7 +261,6 @@ pub struct RevocationGuard {
     /// The request's turn to have its body parsed again. One change may concern hundreds of requests, and the worker
     /// has others to serve.
     share: Option<FairShare>,
-    model_call: Option<ModelCall>,
 }
 
 impl Drop for RevocationGuard {
@@ -357,9 +358,13 @@ impl RevocationGuard {
     #[cold]
     fn check(&mut self, watched: Watched<'_>, cx: &Context<'_>) -> Result<(), Rejection> {
         let Watched { request, caller, is_decided } = watched;
-        let ends_in = if self.model_call.is_some() { Phase::Interrupting } else { Phase::ModelsOnly };
-        if self.in_flight.phase.get() >= ends_in {
-            return Err(shutdown::rejection(request));
+        let work = self.work();
+        if work.is_ended {
+            return Err(shutdown::rejection());
+        }
+        let may_upload = [Method::POST, Method::PUT, Method::PATCH].contains(&request.method);
+        if work.is_earlier && work.kind == Kind::Request && may_upload && request.protocol.grpc().is_none() {
+            self.set_kind(Kind::Transfer);
         }
         let now = Now::read();
         let routes = self.in_flight.views.routes.load_full();
@@ -407,6 +412,7 @@ impl RevocationGuard {
         inner.first_end_unix = inner.first_end_unix.min(slot.ends_unix);
         if let Some(own) = &mut inner.slots[self.key] {
             slot.waker = own.waker.take();
+            slot.work = own.work;
             *own = slot;
         }
         Ok(())

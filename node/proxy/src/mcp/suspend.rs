@@ -109,8 +109,9 @@ pub(super) async fn run(client: &Rc<Client>, server: &Server, job: Job) -> Resul
     let permit = permit.ok_or_else(|| Rejection::new(Code::Overloaded, "too many MCP calls wait for answers"))?;
     let task = client.random_id();
     let letters = client.mailbox(task);
+    let hold = client.proxy.in_flight.hold();
     client.clone().detach(async move |client| {
-        let _permit = permit;
+        let _held = (permit, hold);
         timeout(CALL_TIMEOUT, running.serve(client, letters)).await.ok();
     });
     Ok(input_required(client, server, task, &link, Json::new(&question)))

@@ -97,7 +97,8 @@ impl Schemas {
                 json!({ "type": ["string", "integer"], "pattern": "^-?[0-9]+$" })
             }
             Type::Enum(choices) => {
-                let names: Value = choices.values().map(|value| value.name().to_owned()).collect();
+                let names: Value =
+                    choices.values().map(|value| octelium_api::descriptor::value_name(&value).to_owned()).collect();
                 json!({ "type": "string", "enum": names })
             }
             Type::Message(message) => self.message(&message),

@@ -11,7 +11,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Listening, Server, accept_queued, accept_until_drained};
+use super::{Listening, Server, accept_until_drained, drain, serve_accepted};
 use crate::listener::ports::{OpenPort, Terms};
 
 /// What the connections of a Gateway's port share, beside what those of every listener do.
@@ -59,7 +59,7 @@ fn pass_on_panic(ended: Result<(), JoinError>) {
     }
 }
 
-async fn accept(server: Rc<Server>, OpenPort { number, socket, mut terms }: OpenPort) {
+async fn accept(server: Rc<Server>, OpenPort { number, socket, mut accepted, mut terms }: OpenPort) {
     let listener = TcpListener::from_std(socket).and_then(|listener| tcp::keep_alive(&listener).map(|()| listener));
     let listener = match listener {
         Ok(listener) => listener,
@@ -75,6 +75,7 @@ async fn accept(server: Rc<Server>, OpenPort { number, socket, mut terms }: Open
             drain: Drain::new(),
             port: Some(AtPort { number, terms: current, cut: Drain::new() }),
         });
+        serve_accepted(&server, std::mem::take(&mut accepted), &listen);
         let changed = tokio::select! {
             biased;
             changed = terms.changed() => Some(changed),
@@ -86,13 +87,7 @@ async fn accept(server: Rc<Server>, OpenPort { number, socket, mut terms }: Open
             return;
         }
     };
-    // The node stops: these connections go as those of its own listeners do.
-    listen.drain.announce();
-    accept_queued(&server, listener, &listen);
-    spawn_local(async move {
-        server.drain.fired().await;
-        listen.drain.fire();
-    });
+    drain::release(&server, listener, &listen);
 }
 
 /// Closes idle connections at once, and the others after their requests or after `drainTimeout`.

@@ -41,11 +41,16 @@ pub(super) async fn serve(server: Rc<Server>, WorkerPart { socket, mut work, mut
             match work {
                 Work::Private(private) => serve_or_refuse(&server, private),
                 Work::Dns(asked) => drop(spawn_local(async move { tunnels.dns.serve(asked).await })),
-                Work::Relayed(relayed) => drop(spawn_local(async move {
-                    if let Err(error) = relayed.serve(async |id, port| tunnels.connect(id, port).await).await {
-                        tracing::debug!(%error, "a relayed connection ended early");
-                    }
-                })),
+                Work::Relayed(relayed) => {
+                    // Only the other node knows what it carries, which may be a model call.
+                    let hold = server.proxy.in_flight.hold();
+                    spawn_local(async move {
+                        if let Err(error) = relayed.serve(async |id, port| tunnels.connect(id, port).await).await {
+                            tracing::debug!(%error, "a relayed connection ended early");
+                        }
+                        drop(hold);
+                    });
+                }
             }
         }
     };

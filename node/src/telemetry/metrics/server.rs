@@ -1,24 +1,24 @@
 //! Metrics and health over plain HTTP/1.1, beside the request path: a few connections at a time, one request on each, nothing but GET and
 //! HEAD.
 
-use std::{
-    collections::VecDeque,
-    convert::Infallible,
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{collections::VecDeque, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use octelium_telemetry::metrics::prometheus::{self, Format};
-use tokio::{net::TcpListener, task::AbortHandle};
+use tokio::{
+    net::TcpListener,
+    sync::{SetOnce, watch},
+    task::AbortHandle,
+    time::timeout,
+};
 
 use super::Sources;
 use crate::{
     startup::StartupStage,
+    system::handover,
     tasks::{Monitor, Tasks},
 };
 
@@ -29,13 +29,17 @@ const CONNECTIONS_MAX: usize = 32;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit for a whole connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// After a restart, connections wait this long for the node, so that no load balancer sees it starting.
+const RESTARTED_WITHIN: Duration = Duration::from_secs(5);
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 /// The server, until it is dropped.
 pub struct Server {
     /// Where it listens.
     pub address: SocketAddr,
-    metrics: Arc<OnceLock<Sources>>,
+    metrics: Arc<SetOnce<Sources>>,
+    /// Each connection holds a receiver.
+    is_finishing: watch::Sender<bool>,
     _accepting: Tasks,
 }
 
@@ -45,25 +49,54 @@ impl Server {
     /// # Errors
     /// If the address can't be had.
     pub async fn start(address: SocketAddr, startup: StartupStage, monitor: &Monitor) -> std::io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
+        let listener = handover::listen("metricsListen", address)?;
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
         let address = listener.local_addr()?;
-        let metrics = Arc::new(OnceLock::new());
+        let metrics = Arc::new(SetOnce::new());
+        let is_finishing = watch::Sender::new(false);
         let mut accepting = Tasks::new(monitor);
-        accepting.restarting("metrics_listener", (Arc::new(listener), metrics.clone(), startup), accept);
-        Ok(Self { address, metrics, _accepting: accepting })
+        accepting.restarting(
+            "metrics_listener",
+            (Arc::new(listener), metrics.clone(), startup, is_finishing.clone()),
+            accept,
+        );
+        Ok(Self { address, metrics, is_finishing, _accepting: accepting })
     }
 
     /// Serves the metrics of `sources` from now on.
     pub fn set_sources(&self, sources: Sources) {
-        self.metrics.get_or_init(|| sources);
+        self.metrics.set(sources).ok(); // there is one start
+    }
+
+    /// Stops accepting, and waits for the open connections.
+    pub async fn finish(&self) {
+        self.is_finishing.send_replace(true);
+        self.is_finishing.closed().await;
     }
 }
 
-async fn accept((listener, metrics, startup): (Arc<TcpListener>, Arc<OnceLock<Sources>>, StartupStage)) {
+async fn accept(
+    (listener, metrics, startup, is_finishing): (
+        Arc<TcpListener>,
+        Arc<SetOnce<Sources>>,
+        StartupStage,
+        watch::Sender<bool>,
+    ),
+) {
+    if listener.local_addr().is_ok_and(handover::is_adopted) {
+        timeout(RESTARTED_WITHIN, metrics.wait()).await.ok();
+    }
     let mut connections = tokio::task::JoinSet::new();
     let mut places: VecDeque<AbortHandle> = VecDeque::new();
     loop {
-        match listener.accept().await {
+        let mut open = is_finishing.subscribe();
+        let accepted = tokio::select! {
+            biased;
+            _ = open.wait_for(|is_finishing| *is_finishing) => break,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
             Ok((stream, _)) => {
                 let (metrics, startup) = (metrics.clone(), startup.clone());
                 places.retain(|connection| !connection.is_finished());
@@ -73,6 +106,7 @@ async fn accept((listener, metrics, startup): (Arc<TcpListener>, Arc<OnceLock<So
                     oldest.abort();
                 }
                 places.push_back(connections.spawn(async move {
+                    let _open = open;
                     let service = service_fn(|request| {
                         std::future::ready(Ok::<_, Infallible>(answer(metrics.get(), &startup, &request)))
                     });
@@ -82,7 +116,7 @@ async fn accept((listener, metrics, startup): (Arc<TcpListener>, Arc<OnceLock<So
                         .keep_alive(false)
                         .max_buf_size(16 << 10)
                         .serve_connection(TokioIo::new(stream), service);
-                    if let Ok(Err(error)) = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await {
+                    if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, serving).await {
                         tracing::debug!(%error, "a connection for metrics ended early");
                     }
                 }));
@@ -94,6 +128,7 @@ async fn accept((listener, metrics, startup): (Arc<TcpListener>, Arc<OnceLock<So
         }
         while connections.try_join_next().is_some() {}
     }
+    std::future::pending::<()>().await;
 }
 
 fn answer(

@@ -41,7 +41,7 @@ pub(super) async fn for_node(table: &TunnelTable, id: ConnectionId, tunnel: &Tun
     tunnel.drain();
     while report(Change::Release).await
         && !moves
-        && (Instant::now() + HOLD + RESUME + LAST_HOLD < deadline || (table.settings.has_model_calls)())
+        && (Instant::now() + HOLD + RESUME + LAST_HOLD < deadline || (table.settings.has_long_work)())
         && timeout(HOLD, tunnel.idle()).await.is_err()
     {
         report(Change::Resume(table.node)).await;

@@ -1,0 +1,131 @@
+//! The kinds of work that a stopping node tells apart, and when each has to end.
+
+use std::time::Duration;
+
+/// Workers count their work, and its age, in ticks of this length.
+pub(crate) const TICK: Duration = Duration::from_millis(25);
+/// The longest time over which a worker ends its overdue work, so that the callers don't all return at once.
+pub(crate) const SPREAD: Duration = Duration::from_secs(3);
+pub(crate) const TICKS_A_SECOND: u8 = 40;
+
+/// A node passes these in order, and may skip some.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    #[default]
+    Serving,
+    Waiting,
+    /// New model calls are refused.
+    RefusingModels,
+    /// So are new tool calls.
+    RefusingCalls,
+    /// Overdue work ends, one after the other.
+    Ending,
+    /// New connections have to wait, so streams and transfers end within a second.
+    Closing,
+    /// Everything ends at once.
+    Interrupting,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    #[default]
+    Request,
+    /// A WebSocket, or a stream of events or messages, which may never end.
+    Stream,
+    /// An upload or a download.
+    Transfer,
+    ToolCall,
+    ModelCall,
+}
+
+/// What a stop knows of a request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Work {
+    pub kind: Kind,
+    /// Whether it began before the stop.
+    pub is_earlier: bool,
+    /// Its age in ticks, counted from the stop's beginning at the earliest.
+    pub age: u8,
+    /// Whether it has been told to end.
+    pub is_ended: bool,
+}
+
+impl Work {
+    pub fn is_call(self) -> bool {
+        matches!(self.kind, Kind::ToolCall | Kind::ModelCall)
+    }
+
+    /// Whether it has had its time when the node has finished waiting.
+    pub fn is_overdue(self) -> bool {
+        self.is_earlier || self.is_call() || self.kind == Kind::Stream && self.age >= TICKS_A_SECOND
+    }
+
+    /// Whether it must end now, so many ticks into `stage`.
+    pub fn must_end(self, stage: Stage, ticks: u8) -> bool {
+        match (stage, self.kind) {
+            (Stage::Closing, Kind::Stream) => ticks >= TICKS_A_SECOND / 2,
+            (Stage::Closing, Kind::Transfer) => ticks >= TICKS_A_SECOND / 4 * 3,
+            _ => stage == Stage::Interrupting,
+        }
+    }
+
+    fn is_slow(self) -> bool {
+        match self.kind {
+            Kind::Request => self.age >= TICKS_A_SECOND,
+            Kind::Transfer => self.age >= TICKS_A_SECOND / 4,
+            Kind::Stream | Kind::ToolCall | Kind::ModelCall => false,
+        }
+    }
+}
+
+/// A worker's work.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub models: usize,
+    pub tools: usize,
+    /// Calls and transfers.
+    pub long: usize,
+    /// What began before the stop: model calls, all the rest, and the long work among that.
+    pub earlier_models: usize,
+    pub earlier: usize,
+    pub earlier_long: usize,
+    /// Later requests and transfers that would keep new connections waiting.
+    pub slow: usize,
+    /// What has yet to end in [`Stage::Ending`].
+    pub overdue: usize,
+    /// All that was told to end so far.
+    pub interrupted: usize,
+}
+
+impl Counts {
+    pub fn add(&mut self, work: Work, count: usize) {
+        let of = |is_so: bool| if is_so { count } else { 0 };
+        let (is_model, is_long) = (work.kind == Kind::ModelCall, work.is_call() || work.kind == Kind::Transfer);
+        self.models += of(is_model);
+        self.tools += of(work.kind == Kind::ToolCall);
+        self.long += of(is_long);
+        self.earlier_models += of(work.is_earlier && is_model);
+        self.earlier += of(work.is_earlier && !is_model);
+        self.earlier_long += of(work.is_earlier && !is_model && is_long);
+        self.slow += of(!work.is_earlier && work.is_slow());
+    }
+}
+
+/// How many of `total` overdue requests may still go on, so many ticks after the first has ended.
+pub(crate) fn remaining(total: usize, ticks: u8) -> usize {
+    let per_second = usize::from(TICKS_A_SECOND);
+    let span = (total * per_second / 2).clamp(1, SPREAD.as_secs() as usize * per_second);
+    total.saturating_sub(1 + total * usize::from(ticks) / span)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_streams_end_over_three_seconds_and_one_at_once() {
+        assert_eq!(TICK * TICKS_A_SECOND.into(), Duration::from_secs(1));
+        let by_second = |total| [0, 1, 2, 3].map(|second| remaining(total, second * TICKS_A_SECOND));
+        assert_eq!([0, 1, 4, 3000].map(by_second), [[0; 4], [0; 4], [3, 1, 0, 0], [2999, 1999, 999, 0]]);
+    }
+}

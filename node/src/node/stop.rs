@@ -1,0 +1,133 @@
+//! The order in which a node stops, for good or to restart.
+
+use std::{thread::JoinHandle, time::Duration};
+
+use anyhow::{Context, Result, anyhow};
+use futures_util::future::{OptionFuture, join};
+use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{Node, serving::Serving};
+use crate::cluster;
+
+/// How long a restart keeps callers waiting for the sake of telemetry.
+const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
+
+impl Node {
+    /// Finishes what is under way, and closes the log. A node that restarts or has no peers serves while it waits.
+    ///
+    /// # Errors
+    /// If a worker failed or the log can't be closed.
+    pub async fn stop(self) -> Result<()> {
+        let shutdown = self.shutdown();
+        self.served.is_ending.send_replace(true);
+        let (is_restart, has_peers) = (shutdown.is_restart(), self.replica.known_members().len() > 1);
+        let has_successor = match self.pod.as_ref().filter(|_| !is_restart) {
+            Some(pod) => {
+                shutdown.unless_forced(Box::pin(pod.wait_for_turn(&self.replica, &self.control))).await == Some(true)
+            }
+            None => has_peers,
+        };
+        tracing::info!("draining");
+        let step_down = || OptionFuture::from(has_successor.then(|| Box::pin(cluster::step_down(&self.replica))));
+        if has_peers || !is_restart {
+            shutdown.unless_forced(Box::pin(self.replica.announce_stop())).await;
+            self.serving.leaving.send_replace(true);
+            // Load balancers need time to learn that callers should go elsewhere.
+            shutdown.unless_forced(join(step_down(), sleep(self.drain_delay))).await;
+        }
+        if has_peers {
+            if !is_restart {
+                return self.close(None).await;
+            }
+            // What other nodes relay through a tunnel ends only once its client has moved.
+            self.serving.sources.tunnels.stop().await;
+        }
+        let (began, timeouts) = (Instant::now(), self.drain_timeouts);
+        shutdown.unless_forced(Box::pin(shutdown.wind_down(timeouts))).await;
+        // It may have been elected meanwhile.
+        shutdown.unless_forced(step_down()).await;
+        let deadline = match shutdown.is_restart() {
+            true => Instant::now() + LAST_REQUESTS_WITHIN,
+            false => (began + timeouts.requests).max(Instant::now() + timeouts.requests.min(LAST_REQUESTS_WITHIN / 2)),
+        };
+        self.close(Some(deadline)).await
+    }
+
+    /// The same for all nodes of this process, none of which takes over from another.
+    ///
+    /// # Errors
+    /// Those of the first that fails.
+    pub async fn stop_all(mut nodes: Vec<Self>) -> Result<()> {
+        match (nodes.pop(), nodes.is_empty()) {
+            (None, _) => Ok(()),
+            (Some(node), true) => node.stop().await,
+            (Some(node), false) => {
+                nodes.push(node);
+                let closing = futures_util::future::join_all(nodes.into_iter().map(|node| Box::pin(node.close(None))));
+                closing.await.into_iter().collect()
+            }
+        }
+    }
+
+    /// `deadline` is that of the last requests, if the node has waited for its work already.
+    async fn close(self, deadline: Option<Instant>) -> Result<()> {
+        self.monitor().stop();
+        let Serving { sources, workers, shutdown, exporter, .. } = self.serving;
+        sources.tunnels.stop().await;
+        shutdown.0.enter(Phase::Draining);
+        let mut ended =
+            tokio::task::spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
+        let waiting = async {
+            match deadline {
+                Some(deadline) => shutdown.0.unless_forced(sleep_until(deadline)).await,
+                None => shutdown.0.unless_forced(Box::pin(shutdown.0.drain(self.drain_timeouts))).await,
+            };
+            shutdown.0.interrupt().await;
+        };
+        let drained = tokio::select! {
+            ended = &mut ended => Some(ended),
+            () = waiting => None,
+        };
+        shutdown.0.enter(Phase::Closed);
+        sources.tunnels.table.close();
+        // A worker that has ended has settled all its calls, so the accounts can close afterwards.
+        let ended = match drained {
+            Some(ended) => ended,
+            None => ended.await,
+        };
+        for worker in ended.context("waiting for the workers")? {
+            worker.map_err(|_| anyhow!("a worker panicked"))??;
+        }
+        let telemetry = async {
+            if !shutdown.0.is_restart() {
+                return exporter.finish().await;
+            }
+            let scrapes = OptionFuture::from(self.metrics.as_ref().map(|metrics| metrics.finish()));
+            if timeout(TELEMETRY_WITHIN, join(exporter.finish(), scrapes)).await.is_err() {
+                tracing::warn!("the last telemetry may be lost: a restart doesn't wait for slow receivers");
+            }
+        };
+        tokio::join!(
+            sources.tunnels.table.stopped(),
+            self.writer.finish(),
+            telemetry,
+            Box::pin(self.conversations.hand_over()),
+            self.control.logins().finish_rechecks(),
+            self.supervisor.release_leases(),
+            self.supervisor.close_accounts()
+        );
+        drop(self.metrics);
+        drop(self.tasks);
+        drop(self.admin_socket);
+        drop(self.served);
+        self.supervisor.stop().await;
+        drop(self.control);
+        drop(self.conversations);
+        drop(sources);
+        drop(self.membership);
+        self.replica.close().await?;
+        tracing::info!("stopped");
+        Ok(())
+    }
+}
