@@ -1,15 +1,19 @@
 //! Carries budgets and usage between this node and the log.
 //! Told by: the replicated state, and requests through [`Budgets`]. Publishes: shares, in the purses of [`Budgets`].
 
-mod journal;
+pub(crate) mod journal;
 mod lookahead;
+mod quorum;
 
 use std::{
     panic::AssertUnwindSafe,
     path::{Path, PathBuf},
-    sync::atomic::{
-        AtomicU64,
-        Ordering::{Relaxed, SeqCst},
+    sync::{
+        Arc,
+        atomic::{
+            AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
@@ -30,9 +34,13 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::budgets::{Budgets, holder::Holder, recovery::Recovery};
+use crate::{
+    Views,
+    budgets::{Budgets, holder::Holder, recovery::Recovery},
+};
 use journal::Written;
 use lookahead::Lookahead;
+use quorum::Quorum;
 
 /// The pause after a report on a journal that failed.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -43,9 +51,31 @@ const IDLE_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(crate) struct Args {
-    pub(crate) replica: Replica,
-    pub(crate) budgets: Budgets,
-    pub(crate) directory: Option<PathBuf>,
+    replica: Replica,
+    budgets: Budgets,
+    directory: Option<PathBuf>,
+    quorum: Quorum,
+}
+
+impl Args {
+    pub(crate) fn new(views: &Views, replica: &Replica) -> Self {
+        Self {
+            replica: replica.clone(),
+            budgets: views.budgets.clone(),
+            directory: views.journal_directory.clone(),
+            quorum: Quorum::new(views, replica),
+        }
+    }
+
+    /// As [`Budgets::close`], but without a quorum it waits only for the journal.
+    pub(crate) async fn close(&self) -> bool {
+        if self.quorum.outage().is_none() {
+            return self.budgets.close().await;
+        }
+        self.budgets.cluster.close();
+        self.budgets.usage().journaled().await;
+        false
+    }
 }
 
 /// Runs the loops below, which end with it, and fails if one of them does.
@@ -62,12 +92,11 @@ impl Actor for AccountingActor {
         // Before any request, since it forgets the calls so far.
         let holder = Holder::new(&args.budgets, high ^ low, args.replica.node_id());
         tasks.spawn(async move {
-            let (sender, Args { replica, budgets, directory }) = (high ^ low, &args);
-            let journal = directory.as_deref().map(|directory| journal::Writer::new(directory, sender));
+            let Args { replica, budgets, quorum, .. } = &args;
             let loops = Box::pin(async {
                 tokio::join!(
-                    Box::pin(recover(replica, budgets, directory.as_deref(), sender)),
-                    Box::pin(hold_shares(replica, budgets, holder, journal)),
+                    Box::pin(hold_and_recover(&args, holder, high ^ low)),
+                    Box::pin(quorum.watch_for_removal()),
                     hold_local_shares(budgets),
                     Box::pin(advance_log_time(replica)),
                     Box::pin(learn_levels(replica)),
@@ -80,7 +109,31 @@ impl Actor for AccountingActor {
     }
 }
 
-async fn hold_shares(replica: &Replica, budgets: &Budgets, mut holder: Holder, mut journal: Option<journal::Writer>) {
+/// The holder must know the journals of former starts before it admits anything. Reporting them waits for a quorum.
+async fn hold_and_recover(args: &Args, mut holder: Holder, sender: u64) {
+    let Args { replica, budgets, directory, .. } = args;
+    let Some(directory) = directory else { return Box::pin(hold_shares(args, holder, None)).await };
+    let recovering = budgets.cluster.recovery.lock().await;
+    let mut former_starts = Vec::new();
+    for former in journal::senders(directory).await {
+        let Some(journal) = journal::read(directory, former).await else { continue };
+        let unreported = Arc::new(Recovery::new(journal, replica.node_id(), replica.state().budgets()));
+        holder.inherit(&unreported);
+        former_starts.push((former, unreported));
+    }
+    let reporting = async {
+        for (former, unreported) in former_starts {
+            recover(replica, directory, former).await;
+            drop(unreported);
+        }
+        drop(recovering);
+    };
+    let journal = journal::Writer::new(directory, sender);
+    tokio::join!(Box::pin(reporting), Box::pin(hold_shares(args, holder, Some(journal))));
+}
+
+async fn hold_shares(args: &Args, mut holder: Holder, mut journal: Option<journal::Writer>) {
+    let Args { replica, budgets, quorum, .. } = args;
     let (desk, usage, drained) = (&budgets.cluster, budgets.usage(), drained_key(replica.node_id()));
     let (mut feed, mut journaled, mut written) = (replica.watch(), 0, Written::Whole);
     let mut sending = Box::pin(Fuse::terminated());
@@ -95,9 +148,10 @@ async fn hold_shares(replica: &Replica, budgets: &Budgets, mut holder: Holder, m
             let state = feed.borrow_and_update().clone();
             holder.set_drained(state.key(&drained).is_some(), now);
             let (accounts, log_time) = lookahead.accounts(&state);
+            holder.set_outage(quorum.outage(), log_time, now);
             holder.poll(accounts, log_time, now)
         };
-        if let Some((record, journal)) = holder.take_record().zip(journal.as_mut()) {
+        if let Some((record, journal)) = holder.take_record(now).zip(journal.as_mut()) {
             written = journal.write(record, || holder.checkpoint()).await;
             if written != Written::Whole {
                 holder.journal_failed(now);
@@ -132,7 +186,7 @@ async fn hold_local_shares(budgets: &Budgets) {
     loop {
         let now = boot_time_ns();
         let request = holder.poll(&accounts, now, now);
-        holder.take_record();
+        holder.take_record(now);
         if let Some(request) = request {
             accounts.apply(&request, now);
             tokio::task::yield_now().await;
@@ -152,32 +206,29 @@ async fn alarm(due: Option<u64>) {
     }
 }
 
-/// Reports what former starts have left in their journals.
-async fn recover(replica: &Replica, budgets: &Budgets, directory: Option<&Path>, sender: u64) {
-    let Some(directory) = directory else { return };
-    let _recovering = budgets.cluster.recovery.lock().await;
-    for former in journal::senders(directory).await.into_iter().filter(|former| *former != sender) {
-        let Some(journal) = journal::read(directory, former).await else { continue };
-        while replica.confirm().await.is_err() {
-            sleep(AGAIN_AFTER).await;
-        }
-        let recovery = Recovery::new(journal, replica.node_id(), replica.state().budgets());
-        let next = || recovery.next(replica.state().budgets(), boot_time_ns());
-        while let Some(request) = next() {
-            match replica.account(Accounting::Budgets(request)).await {
-                Ok(Outcome::Applied { index }) => replica.reached(index).await,
-                Err(Error::Members { .. }) => sleep(LEVELS_EVERY).await,
-                _ => sleep(AGAIN_AFTER).await,
-            }
-        }
-        if !recovery.is_complete {
-            tracing::warn!(
-                "the journal of budgets may lack its end, so the last calls before this start may be uncharged. If a ceiling \
-                 still shows money as held, free it with `octeliumctl ratelimit release`"
-            );
-        }
-        journal::remove(directory, former).await;
+/// Reports what a former start has left in its journal.
+async fn recover(replica: &Replica, directory: &Path, former: u64) {
+    // The stored state may lack requests that the log has.
+    while replica.confirm().await.is_err() {
+        sleep(AGAIN_AFTER).await;
     }
+    let Some(journal) = journal::read(directory, former).await else { return };
+    let recovery = Recovery::new(journal, replica.node_id(), replica.state().budgets());
+    let next = || recovery.next(replica.state().budgets(), boot_time_ns());
+    while let Some(request) = next() {
+        match replica.account(Accounting::Budgets(request)).await {
+            Ok(Outcome::Applied { index }) => replica.reached(index).await,
+            Err(Error::Members { .. }) => sleep(LEVELS_EVERY).await,
+            _ => sleep(AGAIN_AFTER).await,
+        }
+    }
+    if !recovery.is_complete {
+        tracing::warn!(
+            "the journal of budgets may lack its end, so the last calls before this start may be uncharged. If a ceiling \
+             still shows money as held, free it with `octeliumctl ratelimit release`"
+        );
+    }
+    journal::remove(directory, former).await;
 }
 
 /// Keeps log time moving while charges or shares expire. Otherwise a new leader would count them again.

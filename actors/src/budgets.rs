@@ -1,15 +1,18 @@
 //! Budgets: limits on tokens or money, reserved before a request is sent and settled after it.
 //!
 //! Requests reserve from this node's share of a budget, without a lock, and refunds go back into it. The [`holder`] reports
-//! to the log and asks it for more. The promise and its proof are in `docs/src/developing.md`.
+//! to the log and asks it for more. The promise and its proof are in `docs/src/accounting.md`.
 
 pub mod backlog;
 mod desk;
+mod durability;
 pub mod holder;
+mod outage;
 mod period;
 mod position;
 mod purse;
 pub mod recovery;
+mod tally;
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -21,11 +24,13 @@ use octelium_consensus::{
     boot_time_ns,
     state::budgets::{Name, Need, Posting, account_id},
 };
+use octelium_http::occupancy::Occupancy;
 use tokio::time::Instant;
 
 pub(crate) use desk::{Desk, Key};
 pub use desk::{Ticket, Warning};
 pub use octelium_consensus::state::budgets::Unit;
+pub use outage::Outage;
 pub use period::{Every, Period};
 pub use purse::Hold;
 
@@ -57,10 +62,21 @@ pub struct Budget {
     pub is_local: bool,
     /// Requests reserve their worst case, so a silent node's share must stay held.
     pub is_ceiling: bool,
-    /// Requests go on while nobody can say what is left, and are charged later.
-    pub allows_unavailable: bool,
+    /// Never [`OnUnavailable::Local`] for a ceiling.
+    pub on_unavailable: OnUnavailable,
     /// Percentages of the limit whose crossing is logged and counted.
     pub warn_at: Box<[u8]>,
+}
+
+/// What becomes of requests while nobody can say what is left. Those that go on are charged later.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnUnavailable {
+    /// They are refused.
+    Deny,
+    /// They go on within this node's part, during an [`Outage`].
+    Local,
+    /// They go on.
+    Allow,
 }
 
 /// What a request asks for: as much as can be had from `least` to `most`.
@@ -96,7 +112,11 @@ pub enum Refused {
     Held {
         /// What is unspent.
         left: u64,
+        /// It wouldn't fit even if all requests ended, because a node that crashed or is cut off holds too much.
+        is_stranded: bool,
     },
+    /// This node has no quorum, and too little of its part is unspent.
+    PartSpent,
     /// It isn't known what the budget has: the log gave no answer in time, or too many requests wait.
     Unavailable,
 }
@@ -214,7 +234,7 @@ impl Budgets {
     ) -> Result<Hold, Refused> {
         match async { ticket?.answer().await }.await {
             // The holder has no room for it, so it can be charged only if this node has a share.
-            Err(Refused::Unavailable) if budget.allows_unavailable => {
+            Err(Refused::Unavailable) if budget.allows_unavailable() => {
                 let (desk, (key, terms)) = (self.desk(budget), terms(budget, claim, Owner::default()));
                 let purse = desk.purses.pin().get(&key).cloned().unwrap_or_else(|| {
                     let purse = Purse::new(key, Arc::clone(&desk.inbox), &terms);
@@ -246,7 +266,7 @@ impl Budgets {
     ) -> Result<(Ticket, Mail), Refused> {
         let (key, terms) = terms(budget, claim, owner);
         let need = Need { least: claim.least, most: claim.most.max(claim.least) };
-        self.desk(budget).seat(key, terms, need, claim.unix_nanos, wait, budget.allows_unavailable)
+        self.desk(budget).seat(key, terms, need, claim.unix_nanos, wait, budget.on_unavailable)
     }
 
     /// Where calls note their usage, together with their charges to these budgets.
@@ -272,6 +292,19 @@ impl Budgets {
     pub async fn close(&self) -> bool {
         self.cluster.close();
         self.flush().await
+    }
+
+    /// How many calls to models have begun and aren't settled.
+    pub async fn calls_in_flight(&self) -> usize {
+        // That makes the holder collect them.
+        self.usage().journaled().await;
+        self.cluster.calls_in_flight.load(Relaxed)
+    }
+
+    /// How full the pools of budgets and usage are.
+    pub fn occupancy(&self) -> Vec<Occupancy> {
+        let desks = [&self.cluster, &self.local].into_iter().flat_map(|desk| desk.occupancy());
+        desks.chain([self.usage().occupancy()]).collect()
     }
 
     /// Logs and counts that an account has crossed a percentage of its limit.
@@ -320,6 +353,11 @@ fn terms(budget: &Budget, claim: &Claim<'_>, owner: Owner) -> (Key, Terms) {
 }
 
 impl Budget {
+    /// Whether requests go on unchecked while nobody can say what is left.
+    pub fn allows_unavailable(&self) -> bool {
+        self.on_unavailable == OnUnavailable::Allow
+    }
+
     /// The claim's `most`, for a reservation in the log.
     pub fn posting(&self, claim: &Claim<'_>) -> Posting {
         let (Key { limit, .. }, Terms { name, revision, warn_at, .. }) = terms(self, claim, Owner::default());

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::{Context, Decision, Plan, Policy};
 
 use crate::{router::Route, sessions::SessionEntry};
@@ -73,6 +74,11 @@ impl Plans {
         }
         self.young.insert(key, entry);
         decision
+    }
+
+    /// How many plans are kept.
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::new("policy_plans", WhenFull::Evict, self.young.len() + self.old.len(), 2 * self.half)
     }
 }
 

@@ -9,13 +9,15 @@ pub mod counter;
 pub mod counters;
 pub mod leases;
 pub mod local;
+mod outage;
+pub mod parts;
 mod shares;
 mod smooth;
 
 use std::{
     cell::RefCell,
     hash::{BuildHasher, Hash, Hasher, RandomState},
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -33,6 +35,8 @@ pub(crate) use shares::Shares;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// How often such a request checks whether the cluster still answers.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How long a request waits for the log before it uses this node's part.
+const PART_AFTER: Duration = Duration::from_millis(500);
 /// How many ids of counters a thread remembers.
 const RECENT_IDS: usize = 4096;
 
@@ -45,7 +49,7 @@ thread_local! {
 }
 
 /// The id of a counter: a digest, so that keys of any length take the same memory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CounterId(CounterDigest);
 
 impl CounterId {
@@ -142,6 +146,41 @@ pub struct Admission {
     pub remaining: u64,
     /// When more will be admitted: if nothing remains, when the next capacity comes back; otherwise after a window.
     pub reset: Duration,
+    /// What a refund gives back.
+    pub token: Token,
+}
+
+/// What admitted a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Token {
+    /// A lease.
+    Leased {
+        /// Its id.
+        lease: u64,
+        /// The log time of its grant.
+        given_at: u64,
+    },
+    /// This node's part of a strict limit.
+    Part {
+        /// When.
+        at: u64,
+    },
+    /// A limit of `mode: LOCAL`.
+    Local {
+        /// When.
+        at: u64,
+    },
+    /// A limit of `mode: SMOOTH`.
+    Smooth {
+        /// Until when the request is in the backlog.
+        until: u64,
+        /// What it has added to it.
+        period: u64,
+    },
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Why a request was not admitted.
@@ -187,6 +226,38 @@ impl Limiter {
         self.counters.take_known(id, rule, &boot_time_ns)
     }
 
+    /// For `onUnavailable: LOCAL`, before a token is taken: leaves room for the requests of this node's part that the log doesn't count.
+    ///
+    /// # Errors
+    /// If the limit is reached with those.
+    #[inline]
+    pub fn check_part(&self, id: CounterId, rule: Rule) -> Result<(), SpendError> {
+        let counters = &self.counters;
+        if !counters.parts.is_active() || counters.is_cut_off() {
+            return Ok(());
+        }
+        let now = boot_time_ns();
+        let unspent = counters.get(&id).map_or(0, |counter| counter.left(now));
+        counters.parts.check(id, rule, unspent, now)
+    }
+
+    /// For `onUnavailable: LOCAL`, after [`SpendError::Unavailable`].
+    ///
+    /// # Errors
+    /// As [`parts::Parts::spend`].
+    pub fn spend_part(&self, id: CounterId, rule: Rule, owner: Owner) -> Result<Admission, SpendError> {
+        self.counters.parts.spend(id, rule, owner, boot_time_ns())
+    }
+
+    /// Gives back the token of a request that was refused after all. Those of [`local::LocalLimits`] are ignored.
+    pub fn refund(&self, id: CounterId, token: Token) {
+        match token {
+            Token::Leased { lease, given_at } => self.counters.refund(id, lease, given_at),
+            Token::Part { at } => self.counters.parts.refund(id, at),
+            Token::Local { .. } | Token::Smooth { .. } => {}
+        }
+    }
+
     /// As [`Self::try_spend`], but waits for a token if there may be one, for `wait` at most. If the limit isn't known to be reached, it
     /// waits until the cluster has answered, for five seconds at most. Waiting requests are served in turn.
     ///
@@ -229,7 +300,7 @@ impl Limiter {
         if let Some(exceeded) = counters.exceeded(&counter, rule, since) {
             return Err(exceeded);
         }
-        if !counters.begin_wait(&counter) {
+        if counters.is_cut_off() || !counters.begin_wait(&counter) {
             counters.metrics().wait_ended(WaitOutcome::Unavailable, boot_time_ns().saturating_sub(since));
             return Err(SpendError::Unavailable);
         }
@@ -278,6 +349,31 @@ impl Waiter {
     /// Why the request is refused.
     pub async fn finish(self, wait: Duration) -> Result<Admission, SpendError> {
         let result = self.wait(tokio::time::Instant::now() + wait).await;
+        self.end(result)
+    }
+
+    /// As [`Self::finish`] for `onUnavailable: LOCAL`. While the log is late, only those wait that don't fit into this node's part.
+    ///
+    /// # Errors
+    /// Why the request is refused.
+    pub async fn finish_or_use_part(self, wait: Duration) -> Result<Admission, SpendError> {
+        let (counters, deadline) = (&self.counters, tokio::time::Instant::now() + wait);
+        if !counters.is_late.load(Relaxed) {
+            match tokio::time::timeout(PART_AFTER, self.wait(deadline)).await {
+                Ok(result) if result != Err(SpendError::Unavailable) => return self.end(result),
+                _ => counters.is_late.store(self.time_out() == SpendError::Unavailable, Relaxed),
+            }
+        }
+        if counters.is_late.load(Relaxed)
+            && let Ok(admission) =
+                counters.parts.spend(self.counter.id, self.rule, self.counter.owner(), boot_time_ns())
+        {
+            return self.end(Ok(admission));
+        }
+        self.end(self.wait(deadline).await)
+    }
+
+    fn end(&self, result: Result<Admission, SpendError>) -> Result<Admission, SpendError> {
         let outcome = match result {
             Ok(_) => WaitOutcome::Admitted,
             Err(SpendError::Exceeded { .. }) => WaitOutcome::Exceeded,

@@ -2,17 +2,32 @@
 //!
 //! The [`leader`] keeps all slots and each Service's [`queue`] in memory. A node reports its calls to it, and holds their slots
 //! under one lease, which each reply renews. If the lease lapses, the node ends those calls before the leader frees their slots.
+//!
+//! With a long `viewAgeMax`, a node also has a [`part`] of each limit, which it grants by itself while no leader does. The leader
+//! gives those slots to others only while the node lends them.
 
-mod leader;
-mod local;
+// The simulation drives the public modules.
+#[doc(hidden)]
+pub mod leader;
+mod limits;
+#[doc(hidden)]
+pub mod local;
+mod occupancy;
+#[doc(hidden)]
+pub mod part;
+#[doc(hidden)]
+pub mod permit;
 mod queue;
+mod records;
 #[cfg(test)]
 mod tests;
-mod wire;
+#[doc(hidden)]
+pub mod wire;
 
 use std::{
+    path::PathBuf,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,26 +35,32 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use octelium_api::level::Level;
-use octelium_consensus::{Freshness, Replica, boot_time_ns, transport::Method};
+use octelium_consensus::{Freshness, Replica, SealingKey, boot_time_ns, transport::Method};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
-    sync::{oneshot, watch},
+    sync::{Notify, oneshot, watch},
     time::{sleep, timeout},
 };
 
-pub use self::wire::Claim;
 use self::{
     leader::Leader,
     local::Local,
+    part::Records,
+    permit::Permit,
     wire::{Reply, Report},
 };
-use crate::router::mcp::hash;
+pub use self::{limits::warning, wire::Claim};
+use crate::{Views, router::mcp::hash};
 
 /// Long enough for an election, or two, between two renewals.
-const LEASE: Duration = Duration::from_secs(8);
+pub const LEASE: Duration = Duration::from_secs(8);
 /// The leader waits this much longer, for clocks that drift and for the node to close its connections.
 const MARGIN: Duration = Duration::from_secs(1);
+/// A loan outlasts a lease by this much, which is the time that a node has to extend it.
+const GRACE: Duration = Duration::from_secs(3);
+/// Up to this `viewAgeMax`, which is the default, a part would serve too briefly to be worth ending other nodes' calls for.
+const PART_ABOVE: Duration = Duration::from_secs(15);
 /// The leader keeps a poll for this long if it has no news.
 const POLL_WAIT: Duration = Duration::from_millis(500);
 const REPLY_WITHIN: Duration = Duration::from_millis(1500);
@@ -47,6 +68,11 @@ const REPLY_WITHIN: Duration = Duration::from_millis(1500);
 const TICK: Duration = Duration::from_millis(100);
 /// A node without calls only has to tell a new leader so.
 const IDLE_TICK: Duration = Duration::from_millis(500);
+
+/// What the calls to a Service are counted under.
+pub fn service(uid: &str) -> u64 {
+    id(&["service", uid])
+}
 
 /// What the calls to one configuration of a Service are counted under.
 pub fn pool(service_uid: &str, config: &str) -> u64 {
@@ -63,8 +89,10 @@ pub fn id(names: &[&str; 2]) -> u64 {
 pub enum Refusal {
     /// The queue has no place for it.
     Full,
-    /// No leader replies.
+    /// No leader replies, and the node has no part of the limit.
     Unavailable,
+    /// The same, because the limit is below the number of nodes.
+    Indivisible,
 }
 
 /// This node's calls that hold a slot or wait for one, and everybody's while it leads.
@@ -73,6 +101,14 @@ pub struct Slots {
     local: Mutex<Local>,
     changed: watch::Sender<()>,
     leader: Mutex<Option<Leader>>,
+    /// The records at this log index.
+    opened: Mutex<(u64, Records)>,
+    /// The permit's file, once it was read.
+    file: OnceLock<PathBuf>,
+    unsaved: Notify,
+    /// Locked during a save, so that an older permit can't replace a newer one.
+    has_save_failed: Mutex<bool>,
+    is_stopping: AtomicBool,
 }
 
 /// A place in the queue, and then a slot. Dropping it frees either.
@@ -122,16 +158,30 @@ impl Slots {
     }
 
     /// Talks to the leader, and answers as the leader. It never returns.
-    pub async fn run(self: Arc<Self>, replica: Replica, freshness: Freshness) {
-        let slots = self.clone();
+    pub async fn serve(self: Arc<Self>, replica: Replica, views: Views, data_dir: PathBuf) {
+        let file = self.file.get_or_init(|| {
+            let file = data_dir.join("slots");
+            self.local.lock().permit = Permit::load(&file).unwrap_or_else(|| Permit::unknown(now()));
+            file
+        });
+        let shared = (self.clone(), views.freshness.clone(), views.sealing.clone());
         replica.serve(Method::Slots, move |replica, from, request| {
-            let (slots, freshness) = (slots.clone(), freshness.clone());
-            async move { slots.answer(&replica, &freshness, from, request).await.unwrap_or_default().encode_to_vec() }
-                .boxed()
+            let (slots, freshness, sealing) = shared.clone();
+            async move {
+                let reply = slots.answer(&replica, &freshness, sealing.as_deref(), from, request).await;
+                reply.unwrap_or_default().encode_to_vec()
+            }
+            .boxed()
         });
         // An earlier run may have lost a report.
         self.local.lock().forget_leader();
-        tokio::join!(self.report(&replica), self.poll(&replica), self.watch_lease());
+        tokio::join!(
+            self.report(&replica),
+            self.poll(&replica),
+            self.watch_lease(&views),
+            Box::pin(self.keep_records(&replica, &views, file)),
+            self.keep_file(file)
+        );
     }
 
     /// Sends what has changed, one report at a time.
@@ -163,15 +213,23 @@ impl Slots {
         }
     }
 
-    async fn watch_lease(&self) {
+    async fn watch_lease(&self, views: &Views) {
         let mut changed = self.changed.subscribe();
         loop {
             changed.mark_unchanged();
-            if self.local.lock().is_empty() {
+            let (is_idle, has_record) = {
+                let (mut local, now) = (self.local.lock(), now());
+                local.fresh_until = now.saturating_add(views.age_max.saturating_sub(views.freshness.age()));
+                local.enforce(now);
+                (local.is_empty(), local.has_record())
+            };
+            if is_idle {
                 changed.changed().await.ok();
+            } else if has_record {
+                timeout(TICK, changed.changed()).await.ok();
+            } else {
+                sleep(TICK).await;
             }
-            sleep(TICK).await;
-            self.local.lock().enforce(now());
         }
     }
 
@@ -180,7 +238,11 @@ impl Slots {
         let sent = now();
         let reply = replica.ask_member(report.leader, Method::Slots, report.encode_to_vec(), REPLY_WITHIN).await;
         let reply = reply.and_then(|bytes| Reply::decode(bytes).ok()).unwrap_or_default();
-        let is_taken = self.local.lock().apply(report, sent, &reply, now());
+        let mut local = self.local.lock();
+        let is_taken = local.apply(report, sent, &reply, now());
+        if local.has_unsaved_loan() {
+            self.unsaved.notify_one();
+        }
         if report.is_whole || !is_taken {
             self.changed.send_replace(());
         }
@@ -188,9 +250,17 @@ impl Slots {
     }
 
     /// `None` makes the node report all of its calls again, to whoever leads.
-    async fn answer(&self, replica: &Replica, freshness: &Freshness, from: u64, request: Bytes) -> Option<Reply> {
+    async fn answer(
+        &self,
+        replica: &Replica,
+        freshness: &Freshness,
+        sealing: Option<&SealingKey>,
+        from: u64,
+        request: Bytes,
+    ) -> Option<Reply> {
         let report = Report::decode(request).ok()?;
         let leads = || replica.leader_and_term() == Some((replica.node_id(), report.term));
+        let records = || self.records(&replica.state(), sealing);
         let news = {
             let mut leader = self.leader.lock();
             if !leads() {
@@ -198,7 +268,13 @@ impl Slots {
             }
             leader.take_if(|leader| leader.term != report.term);
             let members = || replica.known_members().iter().map(|member| member.id).collect();
-            leader.get_or_insert_with(|| Leader::new(report.term, now())).take(from, &report, members, now())?
+            leader.get_or_insert_with(|| Leader::new(report.term, now())).take(
+                from,
+                &report,
+                members,
+                &records(),
+                now(),
+            )?
         };
         if let Some(news) = news {
             timeout(POLL_WAIT, news).await.ok();
@@ -206,7 +282,14 @@ impl Slots {
         // A leader that was deposed without knowing it has no recent confirmation. The age is read first, because a follower's
         // confirmation must not count.
         let lease = LEASE.saturating_sub(freshness.age());
-        self.leader.lock().as_ref().filter(|leader| leader.term == report.term && leads())?.reply(from, &report, lease)
+        let mut leader = self.leader.lock();
+        leader.as_mut().filter(|leader| leader.term == report.term && leads())?.reply(
+            from,
+            &report,
+            lease,
+            &records(),
+            now(),
+        )
     }
 }
 

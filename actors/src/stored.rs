@@ -13,6 +13,7 @@ use octelium_consensus::{
     seal::{bound, head},
     state::{budgets::BudgetRequest, keyspace},
 };
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_http::{Code, Rejection};
 use prost::Message;
 use tokio::runtime::Handle;
@@ -146,17 +147,26 @@ pub fn replace(state: &State, sealing: &SealingKey, name: String, record: &impl 
 /// # Errors
 /// If the owner's records, its team's, or all, have reached their bound.
 pub fn check_bounds(state: &State, prefix: &str, owner: &str) -> Result<(), Error> {
-    let bytes = |prefix: &str| state.keys_with(prefix).map(|(name, sealed)| name.len() + sealed.len()).sum::<usize>();
-    let bytes_of = |owner: &str| bytes(&[prefix, owner, "/"].concat());
+    let bytes_of = |owner: &str| bytes(state, &[prefix, owner, "/"].concat());
     let team = state.get(Kind::User, owner).and_then(|user| state.team_of(&user.object));
     let users = team.into_iter().flat_map(|team| state.in_namespace(Kind::User, team.name));
     let of_team: usize = users.map(|user| bytes_of(user.object.uid())).sum();
     match () {
         () if bytes_of(owner) >= OWN_BYTES_MAX => Err(Error::OwnerFull),
         () if of_team >= TEAM_BYTES_MAX => Err(Error::TeamFull),
-        () if bytes(prefix) >= BYTES_MAX => Err(Error::Full),
+        () if bytes(state, prefix) >= BYTES_MAX => Err(Error::Full),
         () => Ok(()),
     }
+}
+
+fn bytes(state: &State, prefix: &str) -> usize {
+    state.keys_with(prefix).map(|(name, sealed)| name.len() + sealed.len()).sum()
+}
+
+/// How near all records are to their bounds.
+pub fn occupancy(state: &State) -> [Occupancy; 2] {
+    [("stored_object_bytes", keyspace::STORED), ("pending_batch_bytes", keyspace::PENDING_BATCHES)]
+        .map(|(pool, prefix)| Occupancy::new(pool, WhenFull::Refuse, bytes(state, prefix), BYTES_MAX))
 }
 
 /// A worker's access to the records. What any node has written before a call, the call sees.

@@ -27,7 +27,10 @@ use crate::{
     accounting::{self, AccountingActor},
     cache::{self, CacheActor},
     membership::{self, MembershipActor},
-    rate_limiter::actor::{self as rate_limiter, RateLimiterActor},
+    rate_limiter::{
+        actor::{self as rate_limiter, RateLimiterActor},
+        parts::file::PartsFile,
+    },
     router::{self, RouterActor},
     sessions::{self, SessionsActor},
 };
@@ -70,6 +73,7 @@ pub struct Supervisor {
     actor: ActorRef<Msg>,
     gave_up: watch::Receiver<Option<String>>,
     accounting: accounting::Args,
+    parts_file: Option<Arc<PartsFile>>,
 }
 
 impl Supervisor {
@@ -87,8 +91,9 @@ impl Supervisor {
         let feed = replica.watch();
         let (sender, gave_up) = watch::channel(None);
         let policy_cache = views.policies.clone();
-        let accounting =
-            accounting::Args { replica: replica.clone(), budgets: views.budgets, directory: views.journal_directory };
+        let parts = views.limiter.counters().parts.clone();
+        let parts_file = views.journal_directory.as_ref().map(|directory| PartsFile::open(directory, parts));
+        let accounting = accounting::Args::new(&views, replica);
         let args = Args {
             accounting: accounting.clone(),
             cache: cache::Args {
@@ -107,12 +112,14 @@ impl Supervisor {
                 feed,
                 replica: replica.clone(),
                 counters: views.limiter.counters().clone(),
+                freshness: views.freshness.clone(),
+                parts_file: parts_file.clone(),
             },
             restarts: restarts.clone(),
             gave_up: sender,
         };
         let (actor, _) = Actor::spawn(None, SupervisorActor, args).await?;
-        Ok(Self { restarts, actor, gave_up, accounting })
+        Ok(Self { restarts, actor, gave_up, accounting, parts_file })
     }
 
     /// Starts gossip with other nodes.
@@ -194,6 +201,9 @@ impl Supervisor {
     /// Gives the leases of rate limits back, so that other nodes can use them at once. It doesn't wait long for that,
     /// as leases end by themselves.
     pub async fn release_leases(&self) {
+        if let Some(file) = &self.parts_file {
+            timeout(RELEASE_TIMEOUT, file.save()).await.ok(); // the task that keeps the file reports its errors
+        }
         let Ok(CallResult::Success(limiter)) = self.actor.call(Msg::RateLimiter, Some(RELEASE_TIMEOUT)).await else {
             return;
         };
@@ -207,7 +217,7 @@ impl Supervisor {
 
     /// Gives the shares of budgets back and puts the last usage into the log. Call it after the last request has ended.
     pub async fn close_accounts(&self) {
-        if timeout(RELEASE_TIMEOUT, self.accounting.budgets.close()).await != Ok(true) {
+        if timeout(RELEASE_TIMEOUT, self.accounting.close()).await != Ok(true) {
             tracing::warn!("this node's latest usage and its shares of budgets will reach the log at its next start");
         }
     }

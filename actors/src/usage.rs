@@ -18,6 +18,7 @@ use std::{
 use hashbrown::{DefaultHashBuilder, HashTable};
 pub use octelium_consensus::state::usage::Sums;
 use octelium_consensus::state::usage::{Labels, OTHER};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::{Mutex, MutexGuard};
 use smallvec::SmallVec;
 use tokio::{sync::Notify, time::timeout};
@@ -106,6 +107,12 @@ pub(crate) struct Amount {
     pub(crate) at: u64,
 }
 
+impl Amount {
+    pub(crate) fn add(&mut self, other: Self) {
+        *self = Self { used: self.used.saturating_add(other.used), at: self.at.max(other.at) };
+    }
+}
+
 /// What a call is charged if the node crashes.
 pub(crate) struct Estimate {
     pub(crate) labels: Arc<Labels>,
@@ -175,6 +182,11 @@ impl Ledger {
         self.change(own_shard()).changes.charge(key, amount);
     }
 
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        let fullest = self.shards.iter().map(|shard| shard.0.lock().changes.rows.len()).max();
+        Occupancy::new("usage_rows", WhenFull::Drop, fullest.unwrap_or(0), ROWS_MAX)
+    }
+
     pub(crate) fn is_dirty(&self) -> bool {
         self.is_dirty.load(SeqCst)
     }
@@ -207,9 +219,8 @@ impl Ledger {
 }
 
 impl Changes {
-    fn charge(&mut self, key: Key, Amount { used, at }: Amount) {
-        let sum = self.charges.entry(key).or_default();
-        *sum = Amount { used: sum.used.saturating_add(used), at: sum.at.max(at) };
+    fn charge(&mut self, key: Key, amount: Amount) {
+        self.charges.entry(key).or_default().add(amount);
     }
 }
 

@@ -5441,7 +5441,7 @@ pub mod service {
                             tag = "10005"
                         )]
                         pub mode: i32,
-                        /// What happens while it can't be known what is left. Default: DENY.
+                        /// What happens while it can't be known what is left. Default: LOCAL, but DENY with `estimate: BOUND` or a written `mode: STRICT`.
                         #[prost(
                             enumeration = "super::super::http::plugin::rate_limit::OnUnavailable",
                             tag = "10006"
@@ -20721,7 +20721,7 @@ pub mod budget {
         /// Percentages, 1 to 100. Reaching one is logged and counted, once in each period. At most 8.
         #[prost(uint32, repeated, tag = "12")]
         pub warn_at: ::prost::alloc::vec::Vec<u32>,
-        /// What happens while it can't be known what is left. Default: DENY.
+        /// What happens while it can't be known what is left. Default: LOCAL, but DENY for a ceiling.
         #[prost(
             enumeration = "super::service::spec::config::http::plugin::rate_limit::OnUnavailable",
             tag = "13"
@@ -20965,7 +20965,7 @@ pub mod event {
     pub enum Type {
         /// No event has it.
         Unset = 0,
-        /// A budget has reached one of its `warnAt`, by default 80 %.
+        /// A budget has reached one of its `warnAt`, by default 80 %, or a lost node holds a part of a ceiling.
         BudgetWarning = 1,
         /// A budget is spent.
         BudgetSpent = 2,

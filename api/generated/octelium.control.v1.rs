@@ -3191,6 +3191,9 @@ pub struct RemoveNodeRequest {
     /// The node's `id`, as GetCluster shows it.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
+    /// Removes it even if it has calls to models in flight, or usage that it can't report. Those are never charged.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 impl ::prost::Name for RemoveNodeRequest {
     const NAME: &'static str = "RemoveNodeRequest";

@@ -248,7 +248,7 @@ pub fn alternatives(field: &FieldDescriptor) -> Vec<String> {
 /// The values of an enum, without those that only mean "not set".
 fn enum_values(choices: &EnumDescriptor) -> Vec<EnumValue> {
     let values = choices.values().map(|value| EnumValue {
-        name: crate::descriptor::value_name(&value).to_owned(),
+        name: descriptor::value_name(&value).to_owned(),
         text: text(&format!("{}.{}", choices.full_name(), value.name())).to_owned(),
         unsupported: value_not_served(choices, value.number()),
     });

@@ -27,8 +27,10 @@ pub mod revoked;
 pub mod rotated;
 mod sequential_client;
 mod spent_of_granted;
+pub(crate) mod stored_state;
 pub mod tool_calls;
 mod window;
+mod within_part;
 
 use octelium_consensus::{
     LeaseRequest, State,
@@ -74,6 +76,7 @@ fn leases_of(state: &State, node: u64, after: u64) -> Vec<(CounterDigest, Lease)
 /// All that watch a run.
 pub(crate) struct Invariants {
     window: window::Window,
+    within_part: within_part::WithinPart,
     spent_of_granted: spent_of_granted::SpentOfGranted,
     credited_once: credited_once::CreditedOnce,
     equal_states: equal_states::EqualStates,
@@ -88,7 +91,8 @@ impl Invariants {
         let load = || load_admitted::LoadAdmitted::new(limits[0].rule.limit, limits[0].window());
         let client = || sequential_client::SequentialClient::new(limits[0].rule.limit, limits[0].window());
         Self {
-            window: window::Window::new(limits),
+            window: window::Window::new(limits, nodes),
+            within_part: within_part::WithinPart::new(&limits[0], nodes),
             spent_of_granted: spent_of_granted::SpentOfGranted::new(limits),
             credited_once: credited_once::CreditedOnce::default(),
             equal_states: equal_states::EqualStates::new(nodes),
@@ -107,6 +111,15 @@ impl Invariants {
         if let Some(client) = &mut self.sequential_client {
             client.admitted(admitted.at);
         }
+    }
+
+    pub(crate) fn admitted_from_part(&mut self, admitted: Admitted) {
+        self.window.admitted(admitted);
+        self.within_part.admitted(admitted);
+    }
+
+    pub(crate) fn may_have_paid(&mut self, node: usize) {
+        self.within_part.may_have_paid(node);
     }
 
     pub(crate) fn refused(&mut self, at: u64, limit: usize) {
@@ -137,6 +150,7 @@ impl Invariants {
     pub(crate) fn broken(self) -> Vec<String> {
         let all = [
             Some(self.window.broken),
+            Some(self.within_part.broken),
             Some(self.spent_of_granted.broken),
             Some(self.credited_once.broken),
             Some(self.equal_states.broken),

@@ -17,7 +17,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Strict rate limits, budgets or Raft, on simulated nodes, clocks, disks and networks
+    /// Strict rate limits, budgets, slots or Raft, on simulated nodes, clocks, disks and networks
     Sim(Sim),
     /// Real nodes: killed, paused, cut off, with full disks and failing fsync, while callers go on
     Real(real::Options),
@@ -42,6 +42,9 @@ struct Sim {
     /// Budgets of tokens and money, instead of rate limits
     #[arg(long, conflicts_with_all = ["raft", "steps"])]
     budgets: bool,
+    /// The slots of maxConcurrent, instead of rate limits
+    #[arg(long, conflicts_with_all = ["raft", "steps", "budgets"])]
+    slots: bool,
     /// How long each run with --raft is, in simulated seconds, before everything is healed
     #[arg(long, default_value_t = raft::SECONDS, requires = "raft")]
     seconds: u64,
@@ -62,6 +65,7 @@ fn main() -> ExitCode {
     match Cli::parse().command {
         Command::Sim(arguments) if arguments.raft => simulate_raft(&arguments).unwrap_or_else(|error| failed(&error)),
         Command::Sim(arguments) if arguments.budgets => simulate_budgets(&arguments),
+        Command::Sim(arguments) if arguments.slots => simulate_slots(&arguments),
         Command::Sim(arguments) => simulate(&arguments),
         Command::Real(options) => real::run(&options).unwrap_or_else(|error| failed(&error)),
         Command::Bench(options) => bench::run(&options).unwrap_or_else(|error| failed(&error)),
@@ -127,6 +131,21 @@ fn simulate_budgets(arguments: &Sim) -> ExitCode {
     println!(
         "{runs} runs, {broken} broke a promise; {admitted} admitted, {refused} refused, {entries} entries in the log"
     );
+    if broken == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn simulate_slots(arguments: &Sim) -> ExitCode {
+    let (mut broken, mut granted) = (0, 0);
+    for seed in arguments.chosen() {
+        let report = sim::slots::run(seed, None);
+        granted += report.granted;
+        if !report.broken.is_empty() {
+            broken += 1;
+            report.broken.iter().for_each(|broken| println!("seed {seed}: {broken}"));
+            println!("  to see it again: cargo run -p octelium-chaos-tests -- sim --slots --seed {seed}");
+        }
+    }
+    println!("{} runs, {broken} broke a promise; {granted} slots granted", arguments.chosen().count());
     if broken == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

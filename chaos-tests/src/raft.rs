@@ -29,7 +29,8 @@ use crate::{
         log_time::LogTime,
         one_effect::OneEffect,
         one_leadership::OneLeadership,
-        register::{self, Operation},
+        register::{self, Action, Operation},
+        stored_state::StoredState,
     },
     sim::Random,
 };
@@ -59,6 +60,8 @@ pub struct Report {
     pub faults: u64,
     /// Changes of disks that were lost when the power failed.
     pub lost: u64,
+    /// Starts that went on from a stored age.
+    pub aged_starts: u64,
     /// A digest of all that happened, in its order.
     pub trace: u64,
     /// Promises that were broken, as sentences.
@@ -88,6 +91,7 @@ struct World {
     log_time: LogTime,
     one_effect: OneEffect,
     one_leadership: OneLeadership,
+    stored_state: StoredState,
     trace: Digest,
     report: Report,
 }
@@ -112,6 +116,7 @@ impl World {
             log_time: LogTime::default(),
             one_effect: OneEffect::default(),
             one_leadership: OneLeadership::default(),
+            stored_state: StoredState::default(),
             trace: Digest::default(),
             report: Report {
                 nodes: 0,
@@ -121,6 +126,7 @@ impl World {
                 entries: 0,
                 faults: 0,
                 lost: 0,
+                aged_starts: 0,
                 trace: 0,
                 broken: Vec::new(),
                 lines: Vec::new(),
@@ -151,11 +157,13 @@ impl World {
 
     /// Looks at what all nodes show.
     fn look(&mut self) {
+        let now = self.now();
         for number in 0..self.nodes.len() {
             let node = &mut self.nodes[number];
             let Some(replica) = node.replica.clone().filter(|_| node.is_running()) else { continue };
             let (start, status, state) = (node.starts, replica.group_status(), replica.state());
             let is_new = std::mem::replace(&mut node.seen, state.index()) != state.index();
+            self.stored_state.seen(number, &state, node.age(), now);
             if status.is_leader {
                 self.one_leadership.leads(status.term, replica.node_id(), start);
             }
@@ -173,8 +181,18 @@ impl World {
         for sentence in self.operations.values().filter_map(|operations| register::broken(operations)) {
             self.report.broken.push(sentence);
         }
-        let judges =
-            [&self.equal_states.broken, &self.log_time.broken, &self.one_effect.broken, &self.one_leadership.broken];
+        // A value holds the two numbers of its request's ID.
+        self.stored_state.ended(self.operations.values().flatten().filter_map(|operation| match operation.does {
+            Action::Write(value) => Some(format!("{}-{}", value >> 32, value as u32)),
+            Action::Read(_) => None,
+        }));
+        let judges = [
+            &self.equal_states.broken,
+            &self.log_time.broken,
+            &self.one_effect.broken,
+            &self.one_leadership.broken,
+            &self.stored_state.broken,
+        ];
         self.report.broken.extend(judges.into_iter().flat_map(|broken| broken.0.iter().cloned()));
         let panics: u64 = self.nodes.iter().map(|node| node.panics).sum();
         if panics > 0 {

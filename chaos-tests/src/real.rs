@@ -72,6 +72,9 @@ pub struct Options {
     /// Only a model with `maxConcurrent` is called, while the leader and a follower are killed, paused and cut off in turn
     #[arg(long, conflicts_with_all = ["other_binary", "upgrade_from", "agents", "loopback", "regions"])]
     slots: bool,
+    /// With --slots: `viewAgeMax` is an hour, so a node that is cut off grants its own part of them
+    #[arg(long, requires = "slots")]
+    parts: bool,
     /// All nodes on loopback, without namespaces: the network isn't cut
     #[arg(long)]
     loopback: bool,
@@ -146,6 +149,9 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
     nodes.upgraded = options.upgrade_from.as_ref().map(|_| 0);
     // People log in only over HTTPS, for which this program vouches as a proxy would.
     nodes.arguments = vec![format!("--trusted-hops={},127.0.0.1", nodes.network.host())];
+    if options.parts {
+        nodes.view_age_max = Duration::from_hours(1);
+    }
     nodes.far = relays.iter().map(|relay| relay.address).collect();
     // Between regions changes are too few to use up the room that a log has ahead.
     if !options.regions
@@ -168,7 +174,7 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
         0 => Ok(ExitCode::SUCCESS),
         _ => {
             println!(
-                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}{}",
+                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}{}{}",
                 options.minutes,
                 options
                     .upgrade_from
@@ -178,7 +184,8 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
                 if options.regions { " --regions" } else { "" },
                 if options.all { " --all" } else { "" },
                 if options.agents { " --agents" } else { "" },
-                if options.slots { " --slots" } else { "" }
+                if options.slots { " --slots" } else { "" },
+                if options.parts { " --parts" } else { "" }
             );
             Ok(ExitCode::FAILURE)
         }

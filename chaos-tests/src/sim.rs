@@ -10,13 +10,14 @@ mod faults;
 mod leader;
 mod node;
 mod random;
+pub mod slots;
 mod workload;
 
 pub(crate) use workload::Limit;
 
 use std::{collections::BinaryHeap, fmt::Debug};
 
-use octelium_actors::rate_limiter::leases;
+use octelium_actors::rate_limiter::{Token, leases};
 use octelium_consensus::{LeaderId, LeaseRequest, state::grants};
 
 use crate::{
@@ -37,10 +38,18 @@ pub(crate) const SECOND: u64 = 1_000 * MS;
 pub enum Scenario {
     /// Everything fails now and then.
     Faults,
+    /// The same, but the first limit has `onUnavailable: LOCAL`, and some requests of the second get a refund.
+    Parts,
     /// Nothing fails, and more is asked for than there is.
     Load,
     /// Nothing fails; one client asks one node after the other, each time when it has its answer.
     Hop,
+}
+
+impl Scenario {
+    fn has_faults(self) -> bool {
+        matches!(self, Self::Faults | Self::Parts)
+    }
 }
 
 /// A bug that is injected so that a test sees it caught.
@@ -52,6 +61,10 @@ pub enum InjectedBug {
     FormerTerm,
     /// One node applies lease requests at its own time.
     OwnTime,
+    /// A node takes all that is left for its part.
+    UndividedPart,
+    /// A restart renews the parts.
+    ForgottenPart,
     /// In how the log grants leases.
     Log(grants::InjectedBug),
     /// In the holder of leases.
@@ -116,6 +129,7 @@ struct World {
 /// Runs a seed for so many events.
 pub fn run(seed: u64, steps: u64, bug: Option<InjectedBug>) -> Report {
     let scenario = match seed % 10 {
+        7 => Scenario::Parts,
         8 => Scenario::Load,
         9 => Scenario::Hop,
         _ => Scenario::Faults,
@@ -154,7 +168,7 @@ impl World {
             log: Vec::new(),
             leader: None,
             term: 0,
-            delay: if scenario == Scenario::Faults { delay } else { MS },
+            delay: if scenario.has_faults() { delay } else { MS },
             invariants,
             trace: Digest::default(),
             admitted: 0,
@@ -163,7 +177,7 @@ impl World {
         };
         world.elect();
         world.begin_requests();
-        if scenario == Scenario::Faults {
+        if scenario.has_faults() {
             world.later(SECOND / 2, Event::Fault);
         }
         world
@@ -206,6 +220,7 @@ impl World {
             Event::Request { node, limit } => self.request(node, limit),
             Event::Hop { turn } => self.hop(turn),
             Event::WaitEnds { node, waiter } => self.wait_ends(node, waiter),
+            Event::Refund { node, incarnation, limit, token } => self.refund(node, incarnation, limit, token),
             Event::Tick { node, at } => self.tick(node, at),
             Event::LeaseRequestArrives { node, lease_request, hops } => {
                 self.lease_request_arrives(node, lease_request, hops);
@@ -226,11 +241,14 @@ impl World {
         }
     }
 
-    fn admit(&mut self, node: usize, limit: usize) {
+    fn admit(&mut self, node: usize, limit: usize, token: Token) {
         self.admitted += 1;
         let admitted = Admitted { at: self.now, node, incarnation: self.nodes[node].incarnation, limit };
         self.note(&admitted);
-        self.invariants.admitted(admitted);
+        match token {
+            Token::Part { .. } => self.invariants.admitted_from_part(admitted),
+            _ => self.invariants.admitted(admitted),
+        }
     }
 
     fn refuse(&mut self, node: usize, limit: usize, retry_after: Option<u64>) {

@@ -74,6 +74,21 @@ pub struct LeaseRequest {
     pub demands: Vec<LeaseDemand>,
     /// At most [`REPORTS_MAX`].
     pub reports: Vec<LeaseReport>,
+    /// At most [`REPORTS_MAX`]. They need [`Level::MEMBERS`].
+    pub refunds: Vec<LeaseRefund>,
+}
+
+/// Tokens that were reported as spent, but whose requests were refused after all. It must not be sent twice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaseRefund {
+    /// Their counter.
+    pub counter: CounterDigest,
+    /// Their lease.
+    pub lease: u64,
+    /// The log time at which they were granted.
+    pub given_at: u64,
+    /// How many.
+    pub tokens: u64,
 }
 
 /// Tokens that are wanted of one counter.
@@ -306,7 +321,8 @@ impl Command {
                 Err("the command asks for leases and writes".to_owned())
             }
             (Self::VERSION_OF_LEASE_REQUESTS, Some(request))
-                if request.demands.len() > DEMANDS_MAX || request.reports.len() > REPORTS_MAX =>
+                if request.demands.len() > DEMANDS_MAX
+                    || request.reports.len().max(request.refunds.len()) > REPORTS_MAX =>
             {
                 Err(format!("the command has more than {DEMANDS_MAX} asks or {REPORTS_MAX} returns"))
             }
@@ -468,6 +484,12 @@ impl From<&LeaseRequest> for form::Ask {
             done: report.done,
             counter: report.counter.to_vec(),
         };
+        let refund = |refund: &LeaseRefund| form::Refund {
+            counter: refund.counter.to_vec(),
+            lease: refund.lease,
+            given_at: refund.given_at,
+            tokens: refund.tokens,
+        };
         Self {
             node: request.node,
             incarnation: request.incarnation,
@@ -475,6 +497,7 @@ impl From<&LeaseRequest> for form::Ask {
             at: request.at,
             asks: request.demands.iter().map(demand).collect(),
             returns: request.reports.iter().map(report).collect(),
+            refunds: request.refunds.iter().map(refund).collect(),
         }
     }
 }
@@ -498,6 +521,14 @@ fn lease_request(stored: form::Ask) -> Result<LeaseRequest, String> {
             done: stored.done,
         })
     };
+    let refund = |stored: form::Refund| {
+        Ok(LeaseRefund {
+            counter: counter(&stored.counter)?,
+            lease: stored.lease,
+            given_at: stored.given_at,
+            tokens: stored.tokens,
+        })
+    };
     Ok(LeaseRequest {
         node: stored.node,
         incarnation: stored.incarnation,
@@ -505,6 +536,7 @@ fn lease_request(stored: form::Ask) -> Result<LeaseRequest, String> {
         at: stored.at,
         demands: stored.asks.into_iter().map(demand).collect::<Result<_, String>>()?,
         reports: stored.returns.into_iter().map(report).collect::<Result<_, String>>()?,
+        refunds: stored.refunds.into_iter().map(refund).collect::<Result<_, String>>()?,
     })
 }
 
@@ -606,6 +638,7 @@ mod tests {
             at: 3,
             demands: vec![demand],
             reports: vec![report],
+            refunds: vec![LeaseRefund { counter: [7; 16], lease: 9, given_at: 5, tokens: 2 }],
         }
     }
 

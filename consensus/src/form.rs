@@ -37,6 +37,20 @@ pub struct Ask {
     pub asks: Vec<Want>,
     #[prost(message, repeated, tag = "6")]
     pub returns: Vec<Return>,
+    #[prost(message, repeated, tag = "7")]
+    pub refunds: Vec<Refund>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Refund {
+    #[prost(bytes = "vec", tag = "1")]
+    pub counter: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub given_at: u64,
+    #[prost(uint64, tag = "3")]
+    pub tokens: u64,
+    #[prost(uint64, tag = "4")]
+    pub lease: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

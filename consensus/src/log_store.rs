@@ -39,7 +39,7 @@ use writer::{Job, Writer};
 pub use writer_handle::WriterHandle;
 
 /// So many jobs wait for the writing thread before the senders wait too.
-const JOBS_MAX: usize = 1_024;
+pub const JOBS_MAX: usize = 1_024;
 
 /// What the writing thread and the readers share.
 #[derive(Debug)]
@@ -135,6 +135,11 @@ impl Shared {
     pub fn purged(&self) -> Option<LogId> {
         self.index.lock().purged
     }
+
+    /// The jobs that wait for the disk.
+    pub fn queued_jobs(&self) -> usize {
+        self.jobs.upgrade().map_or(0, |jobs| JOBS_MAX - jobs.capacity())
+    }
 }
 
 impl LogStore {
@@ -204,6 +209,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        #[cfg(feature = "simulation")]
+        if crate::simulation::is_injected(crate::simulation::InjectedBug::AssumedCommit) {
+            return Ok(self.shared.index.lock().last());
+        }
         Ok(self.shared.index.lock().committed)
     }
 

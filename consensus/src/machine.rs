@@ -54,6 +54,10 @@ pub fn boot_time_ns() -> u64 {
 pub fn boot_id() -> Option<[u8; 36]> {
     static ID: LazyLock<Option<[u8; 36]>> =
         LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok()?.first_chunk().copied());
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = Machine::current() {
+        return machine.boot_id();
+    }
     *ID
 }
 

@@ -10,7 +10,10 @@ use std::{
 
 use openraft::{ServerState, async_runtime::WatchReceiver};
 
-use crate::replica::Replica;
+use crate::{
+    log_store::JOBS_MAX,
+    replica::{IN_FLIGHT_MAX, Replica},
+};
 
 /// What is timed, from its start on this node to its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,5 +96,13 @@ impl Replica {
             voters,
             learners: metrics.membership_config.nodes().count().saturating_sub(voters),
         }
+    }
+
+    /// The name, length and limit of each queue.
+    pub fn queues(&self) -> [(&'static str, usize, usize); 2] {
+        [
+            ("raft_proposals", IN_FLIGHT_MAX - self.inner.permits.available_permits(), IN_FLIGHT_MAX),
+            ("raft_disk_jobs", self.inner.storage.queued_jobs(), JOBS_MAX),
+        ]
     }
 }

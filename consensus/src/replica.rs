@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// So many proposals are under way at once; further ones wait.
-const IN_FLIGHT_MAX: usize = 256;
+pub(crate) const IN_FLIGHT_MAX: usize = 256;
 /// So long the start of a node that is alone may take to lead itself.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// A start that waits for others says so this often.

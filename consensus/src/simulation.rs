@@ -33,6 +33,32 @@ pub enum InjectedBug {
     ForgottenVote,
     /// A request that comes again is obeyed again.
     ForgottenRequests,
+    /// A node that starts takes its state for current.
+    RenewedAge,
+    /// A node that starts takes its whole log for committed.
+    AssumedCommit,
+}
+
+/// One boot of a machine, which outlasts its processes.
+#[derive(Clone, Copy)]
+pub struct Boot {
+    random: u64,
+    started: Instant,
+}
+
+impl Boot {
+    /// `random` decides its id, how long it took, and how fast its clock is.
+    pub fn new(random: u64) -> Self {
+        Self { random, started: Instant::now() }
+    }
+
+    /// What [`crate::boot_time_ns`] shows there.
+    pub fn time_ns(&self) -> u64 {
+        let drift_ppm = i64::try_from(self.random % 1_000).unwrap_or_default() - 500;
+        let elapsed = i64::try_from(self.started.elapsed().as_nanos()).unwrap_or(i64::MAX / 2);
+        let at_start = (1 + self.random % 31) * 1_000_000_000;
+        u64::try_from(elapsed + elapsed / 1_000_000 * drift_ppm).unwrap_or_default().saturating_add(at_start)
+    }
 }
 
 thread_local! {
@@ -47,9 +73,7 @@ pub struct Machine(Arc<Inner>);
 struct Inner {
     disk: Mutex<SimulatedDisk>,
     bug: Option<InjectedBug>,
-    started: Instant,
-    /// So many parts in a million its clock is too fast.
-    drift: i64,
+    boot: Boot,
     /// How long a flush takes, on average, in microseconds.
     flush_micros: u64,
     status: Mutex<Status>,
@@ -75,13 +99,11 @@ impl fmt::Debug for Machine {
 }
 
 impl Machine {
-    /// A machine with this disk; `random` decides its random numbers, how fast its clock and its disk are.
-    pub fn new(disk: SimulatedDisk, random: u64, bug: Option<InjectedBug>) -> Self {
+    /// A machine with this disk; `random` decides its random numbers, and how fast its disk is.
+    pub fn new(disk: SimulatedDisk, boot: Boot, random: u64, bug: Option<InjectedBug>) -> Self {
         let status = Mutex::new(Status { random, ..Status::default() });
-        let drift = i64::try_from(random % 1_000).unwrap_or_default() - 500;
         let flush_micros = [50, 500, 5_000][usize::try_from(random / 1_000 % 3).unwrap_or_default()];
-        let started = Instant::now();
-        let this = Self(Arc::new(Inner { disk: Mutex::new(disk), bug, started, drift, flush_micros, status }));
+        let this = Self(Arc::new(Inner { disk: Mutex::new(disk), bug, boot, flush_micros, status }));
         let of_tasks = this.clone();
         let turns = begin(poll_fn(move |context| of_tasks.0.status.lock().turns.give(context)));
         this.0.status.lock().tasks.push(turns.abort_handle());
@@ -158,9 +180,8 @@ impl Machine {
         disk::next(&mut self.0.status.lock().random)
     }
 
-    pub(crate) fn boot_time_ns(&self) -> u64 {
-        let elapsed = i64::try_from(self.0.started.elapsed().as_nanos()).unwrap_or(i64::MAX / 2);
-        u64::try_from(elapsed + elapsed / 1_000_000 * self.0.drift).unwrap_or_default().saturating_add(1_000_000_000)
+    pub(crate) fn boot_id(&self) -> Option<[u8; 36]> {
+        format!("{:036x}", self.0.boot.random).as_bytes().first_chunk().copied()
     }
 
     /// As long as a flush takes here.
@@ -198,7 +219,7 @@ pub fn at_boot_time<T>(time_ns: u64, work: impl FnOnce() -> T) -> T {
 
 /// The simulated time on this thread, if there is one.
 pub(crate) fn boot_time_ns() -> Option<u64> {
-    BOOT_TIME_NS.get().or_else(|| Machine::current().map(|machine| machine.boot_time_ns()))
+    BOOT_TIME_NS.get().or_else(|| Machine::current().map(|machine| machine.0.boot.time_ns()))
 }
 
 /// Starts a task; its machine holds what ends it.

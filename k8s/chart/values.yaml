@@ -18,6 +18,11 @@ replicas: null
 # The name of the StatefulSet and the prefix of all other names. Default: the release's name.
 fullnameOverride: ""
 
+# How long keys, log-ins and budgets keep working while most pods are down. It is also how long a pod that is cut off
+# may accept a key that you have revoked. Default: 15s. Choose 1h if staying up matters more than quick revocation.
+# Anonymous Services and routes keep working either way.
+viewAgeMax: ""
+
 # Node settings as in its configuration file, for example {log: debug, trustedHops: [10.0.0.0/8]}.
 settings: {}
 
@@ -136,7 +141,7 @@ shutdown:
   quorumSeconds: 60
   # Requests under way may take so long.
   # drainSeconds: 30
-  # Model calls may take longer. If you set only drainSeconds, it limits them too.
+  # Model calls, tool calls and transfers may take longer. If you set only drainSeconds, it limits them too.
   # modelDrainSeconds: 900
 
 probes:
@@ -163,6 +168,12 @@ autoscaling:
 serviceMonitor:
   enabled: false
   interval: 30s
+  labels: {}
+# The alerts of files/alerts.yaml, for the Prometheus Operator.
+prometheusRule:
+  enabled: false
+  # PromQL matchers for this release's series, such as job="gateway". Default: those that serviceMonitor scrapes.
+  selector: ""
   labels: {}
 
 rbac:

@@ -212,7 +212,7 @@ metadata:
     octelium.com/volume-size: 10Gi
 spec:
   serviceName: gateway-nodes
-  # No pod is ready without a majority, so after a full stop they must start together.
+  # After a full stop, the pods need each other for a majority, so they start together.
   podManagementPolicy: Parallel
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain

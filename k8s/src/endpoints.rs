@@ -1,6 +1,6 @@
 //! Follows the Services of one namespace or of all, and their EndpointSlices, for upstreams.
 //!
-//! Each node does this for itself and stores nothing, so a change needs no leader and no entry in the log.
+//! Each node does this for itself, so a change needs no leader and no entry in the log.
 //!
 //! Source: the API reference of `discovery.k8s.io/v1`, for the defaults of conditions and ports.
 
@@ -14,7 +14,7 @@ use std::{
 
 use kube::api::DynamicObject;
 use serde_json::Value;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::{
     Error, Release, Resource,
@@ -26,10 +26,12 @@ const SLICES: Resource = Resource::namespaced("discovery.k8s.io/v1", "endpointsl
 /// The label with which a slice names its Service.
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 /// A watch is renewed this often, which also finds a connection that has died silently.
-const WATCH_SECONDS: u32 = 60;
+pub(crate) const WATCH_SECONDS: u32 = 60;
 /// How long endpoints stay in use after the API server has begun to refuse the node. One that starts may do so briefly. If it
 /// goes on, no news will come, and the addresses may pass to other pods.
 const REFUSAL_GRACE: Duration = Duration::from_secs(60);
+/// A starting node turns to its stored endpoints if the API server is silent for this long.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A TCP port of a Service.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,6 +78,15 @@ struct Endpoint {
     is_terminating: bool,
 }
 
+/// Where the published endpoints come from.
+#[derive(PartialEq)]
+enum Source {
+    None,
+    /// With the keys of the Services, which the first list may lack.
+    Stored(Vec<String>),
+    Listed,
+}
+
 /// Which slices each Service has, so that a change costs only as much as the Services that it touches. Both are known by their
 /// reflectors' keys.
 #[derive(Default)]
@@ -117,7 +128,14 @@ impl Index {
 
 /// Follows `namespace`, or without one all namespaces, until it is dropped. `publish` gets every Service at first and after an error,
 /// and otherwise those that have changed. The last list stays in force while the API server is away.
-pub async fn follow(release: Release, namespace: Option<String>, mut publish: impl FnMut(Result<Vec<Change>, Error>)) {
+///
+/// `stored` is the last list of an earlier process. Its addresses may have passed to other pods, so it is used only if the API server is away.
+pub async fn follow(
+    release: Release,
+    namespace: Option<String>,
+    mut stored: Option<Vec<Change>>,
+    mut publish: impl FnMut(Result<Vec<Change>, Error>),
+) {
     let is_everywhere = namespace.is_none();
     let release = Release { namespace: namespace.unwrap_or_else(|| release.namespace.clone()), ..release };
     let selector = Selector::default().timeout(WATCH_SECONDS);
@@ -131,14 +149,22 @@ pub async fn follow(release: Release, namespace: Option<String>, mut publish: im
             (Reflector::new(&release, SERVICES, selector, service), Reflector::new(&release, SLICES, labelled, slice))
         }
     };
-    let (mut index, mut is_listed, mut refused_at) = (Index::default(), false, None::<Instant>);
+    let (mut index, mut source, mut refused_at) = (Index::default(), Source::None, None::<Instant>);
+    let mut is_away = stored.is_some() && !answers(&release).await;
     loop {
+        if let Some(stored) = stored.take_if(|_| is_away) {
+            tracing::warn!(services = stored.len(), "the Kubernetes API doesn't answer, so stored endpoints are used");
+            let key =
+                |it: &Change| if is_everywhere { format!("{}/{}", it.namespace, it.name) } else { it.name.clone() };
+            source = Source::Stored(stored.iter().map(key).collect());
+            publish(Ok(stored));
+        }
         let grace = sleep_until(refused_at.unwrap_or_else(Instant::now) + REFUSAL_GRACE);
         let (mut touched, mut changed_slices) = (BTreeSet::new(), BTreeSet::new());
         tokio::select! {
             keys = services.changed() => touched = keys,
             keys = slices.changed() => changed_slices = keys,
-            () = grace, if is_listed && refused_at.is_some() => is_listed = false,
+            () = grace, if source != Source::None && refused_at.is_some() => source = Source::None,
         }
         for key in &changed_slices {
             index.update(key, slices.objects().get(key), &mut touched);
@@ -146,8 +172,11 @@ pub async fn follow(release: Release, namespace: Option<String>, mut publish: im
         let error = services.error().into_iter().chain(slices.error()).min_by_key(|error| error.is_transient());
         let is_refused = error.is_some_and(|error| !error.is_transient());
         refused_at = is_refused.then(|| refused_at.unwrap_or_else(Instant::now));
-        if !is_listed && services.is_complete() && slices.is_complete() {
-            is_listed = true;
+        is_away = error.is_some() && !is_refused;
+        if source != Source::Listed && services.is_complete() && slices.is_complete() {
+            if let Source::Stored(keys) = std::mem::replace(&mut source, Source::Listed) {
+                touched.extend(keys);
+            }
             touched.extend(services.objects().keys().cloned());
         }
         let change = |key: &String| {
@@ -155,12 +184,22 @@ pub async fn follow(release: Release, namespace: Option<String>, mut publish: im
             let ports = services.objects().get(key).map(|service| index.ports(key, service, slices.objects()));
             Change { namespace: namespace.to_owned(), name: name.to_owned(), ports }
         };
-        match error {
-            _ if is_listed => publish(Ok(touched.iter().map(change).collect())),
-            Some(error) => publish(Err(error.clone())),
-            None => {}
+        if is_refused || source == Source::Listed {
+            stored = None;
+        }
+        match (&source, error) {
+            (Source::Listed, _) => publish(Ok(touched.iter().map(change).collect())),
+            (Source::None, Some(error)) if stored.is_none() => publish(Err(error.clone())),
+            (Source::None | Source::Stored(_), _) => {}
         }
     }
+}
+
+/// A whole list can take long although the API server is well.
+async fn answers(release: &Release) -> bool {
+    let path = format!("{}?limit=1", release.path(SERVICES, ""));
+    let answer = timeout(ANSWER_TIMEOUT, release.document(&path)).await;
+    answer.is_ok_and(|answer| !answer.is_err_and(|error| error.is_transient()))
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -36,6 +36,7 @@ use tokio::{
 };
 use tracing::{Instrument, info_span};
 
+pub use self::fronts::standby::follow_pods;
 use self::{
     fronts::{Exposures, Wishes},
     reports::Outbox,

@@ -22,7 +22,7 @@ use octelium_testkit::{
     cluster::DOMAIN,
     http::{Connection, get},
     manifest::{resource, rule, secret, service, workload},
-    process::Process,
+    process::{self, Process},
 };
 use serde_json::{Value, json};
 
@@ -171,6 +171,21 @@ async fn delete_some(api: &Api) {
     report("delete one User (references are searched for)", spread(times));
 }
 
+/// The longest that a request on a new connection takes during `octelium-node restart`.
+async fn restart(process: &Process) {
+    let mut restarting = process::command(&["restart", "--data-dir", process.data_dir.to_str().unwrap()]);
+    let mut restarting = restarting.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut longest = Duration::ZERO;
+    while restarting.try_wait().unwrap().is_none() {
+        let began = Instant::now();
+        assert_eq!(Connection::plain(process.http).await.call(&get("nobody", "/")).await.status, 404);
+        longest = longest.max(began.elapsed());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert!(restarting.wait().await.unwrap().success());
+    report("restart: longest delay of a request", format!("{:.2} s", longest.as_secs_f64()));
+}
+
 async fn measure(directory: &Path) {
     let (services, users, sessions) = (count("SERVICES", 10_000), count("USERS", 50_000), count("SESSIONS", 100_000));
     let process = Process::start(directory, &[], &[]).await.unwrap();
@@ -211,6 +226,7 @@ async fn measure(directory: &Path) {
     let began = Instant::now();
     let process = Process::start(directory, &[], &[]).await.unwrap();
     report("start after kill -9", seconds(began));
+    restart(&process).await;
     process.kill().await;
 }
 

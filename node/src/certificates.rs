@@ -23,6 +23,7 @@ use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::{router::Routes, view::View};
 use octelium_consensus::State;
 use octelium_control::{Control, callers_ca};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
 use rustls::{
@@ -214,6 +215,15 @@ impl Certificates {
         let signing = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)?;
         let key = Arc::new(CertifiedKey::new([std::slice::from_ref(leaf.der()), &signer.chain].concat(), signing));
         Ok(Leaf { key, fresh: now - 60..signer.until_unix.min(now + LEAF_DAYS * DAY_SECONDS / 2) })
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new(
+            "issued_certificates",
+            WhenFull::Evict,
+            self.signing.load().leaves.entry_count() as usize,
+            LEAVES_MAX as usize,
+        )
     }
 }
 

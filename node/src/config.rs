@@ -125,6 +125,8 @@ pub struct Config {
     pub acme: Option<AcmeSettings>,
     pub admission: AdmissionLimits,
     /// `None`: what the memory of this machine or container allows.
+    pub memory_bytes_max: Option<usize>,
+    /// `None`: a part of that.
     pub buffered_bytes_max: Option<usize>,
     /// `None`: likewise.
     pub cache_bytes_max: Option<usize>,
@@ -227,6 +229,7 @@ impl Settings {
         set_duration(&mut drain_delay, "drainDelay", self.drain_delay)?;
         let mut handshake_timeout = Duration::from_secs(10);
         set_duration(&mut handshake_timeout, "handshakeTimeout", self.handshake_timeout)?;
+        set_number(&mut 0, "memoryBytesMax", self.memory_bytes_max, 64 << 20..=1 << 44)?;
         let buffered = self.buffered_bytes_max;
         set_number(&mut 0, "bufferedBytesMax", buffered, 1 << 20..=1 << 40)?;
         set_number(&mut 0, "cacheBytesMax", self.cache_bytes_max, 1 << 20..=1 << 40)?;
@@ -297,6 +300,7 @@ impl Settings {
             has_tls_certificate: self.tls_certificate.is_some(),
             acme,
             admission,
+            memory_bytes_max: self.memory_bytes_max,
             buffered_bytes_max: buffered,
             cache_bytes_max: self.cache_bytes_max,
             conversation_bytes_max,
@@ -358,7 +362,8 @@ mod tests {
             let mut words = flag.split('-');
             let first = words.next().unwrap().to_owned();
             let key = words.fold(first, |key, word| key + &word[..1].to_uppercase() + &word[1..]);
-            parse(&format!("domain: a.com\n{key}: 1MiB")).unwrap();
+            let size = if key == "memoryBytesMax" { "1GiB" } else { "1MiB" };
+            parse(&format!("domain: a.com\n{key}: {size}")).unwrap();
         }
         assert_eq!(parse("domain: a.com\ncacheBytesMax: 256MiB").unwrap().cache_bytes_max, Some(256 << 20));
     }
@@ -390,6 +395,7 @@ mod tests {
             ("domain: example.com\nhttp2StreamsMax: 0", "http2StreamsMax: 0 is not between"),
             ("domain: example.com\nhttp2StreamWindowBytes: 100", "http2StreamWindowBytes: 100 is not between"),
             ("domain: example.com\nbufferedBytesMax: 0", "bufferedBytesMax: 0 is not between 1048576 and"),
+            ("domain: example.com\nmemoryBytesMax: 512", "memoryBytesMax: 512 is not between 67108864 and"),
             ("domain: example.com\nrequestsMax: 0", "requestsMax: 0 is not between"),
             ("domain: example.com\njoin: a@b:1", "join: it needs clusterListen"),
             ("domain: example.com\nclusterListen: ':1'", "clusterListen: `:1` must be ADDRESS:PORT"),

@@ -122,8 +122,8 @@ impl Node {
         tasks.restarting("login_rechecks", control.logins(), |logins| logins.run_rechecks());
         tasks.restarting(
             "slots",
-            (sources.views.slots.clone(), replica.clone(), freshness.clone()),
-            |(slots, replica, freshness)| slots.run(replica, freshness),
+            (sources.views.clone(), replica.clone(), config.data_dir.clone()),
+            |(views, replica, data_dir)| views.slots.clone().serve(replica, views, data_dir),
         );
         tasks
             .restarting("loads", (sources.views.loads.clone(), replica.clone()), |(loads, replica)| loads.run(replica));

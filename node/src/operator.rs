@@ -36,6 +36,8 @@ pub struct Operator {
     pub ports: tokio::sync::watch::Sender<std::collections::BTreeMap<u16, Result<(), String>>>,
     #[cfg(feature = "kubernetes")]
     routes: Option<octelium_k8s::routes::Settings>,
+    #[cfg(feature = "kubernetes")]
+    data_dir: PathBuf,
     container_socket: Option<PathBuf>,
     has_runtime: bool,
     acme: acme::Controller,
@@ -69,6 +71,8 @@ impl Operator {
             ports: tokio::sync::watch::Sender::default(),
             #[cfg(feature = "kubernetes")]
             routes: routes::settings(config),
+            #[cfg(feature = "kubernetes")]
+            data_dir: config.data_dir.clone(),
             container_socket: config.container_socket.clone(),
             has_runtime: container_runtime(config).is_some(),
             acme: acme::Controller::new(config, certificates)?,
@@ -87,6 +91,8 @@ impl Operator {
 
     /// Goes on until it is dropped.
     pub async fn run(self: Arc<Self>, replica: Replica, control: Control, monitor: Monitor) {
+        #[cfg(feature = "kubernetes")]
+        let _standby = self.stand_by(&monitor);
         // First, so that no order follows the settings of an earlier start.
         self.acme.announce(&control).await;
         let mut tick = tokio::time::interval(CHECK_EVERY);
@@ -102,6 +108,16 @@ impl Operator {
                 tick.tick().await;
             }
         }
+    }
+
+    /// What must go on without a leader.
+    #[cfg(feature = "kubernetes")]
+    fn stand_by(&self, monitor: &Monitor) -> Tasks {
+        let mut tasks = Tasks::new(monitor);
+        if let Some((release, _)) = self.kubernetes.as_ref().filter(|_| self.routes.is_some()) {
+            tasks.restarting("kubernetes_route_pods", release.clone(), octelium_k8s::routes::follow_pods);
+        }
+        tasks
     }
 
     fn start(&self, replica: &Replica, control: &Control, monitor: &Monitor) -> Tasks {

@@ -3,15 +3,19 @@
 use std::{
     pin::Pin,
     rc::Rc,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
 };
 
-use octelium_http::client::{Fetch, FetchError, Fetched, HttpClient, Limits};
+use octelium_http::{
+    client::{Fetch, FetchError, Fetched, HttpClient, Limits},
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_http1::{Pool, PoolLimits};
 use octelium_proxy::upstream::{
     forward::{connect::Dialer, egress::Egress},
     outbound::Outbound,
 };
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::{
     runtime::{Builder, LocalOptions},
@@ -21,6 +25,9 @@ use tokio::{
 
 /// The most requests under way. Others wait within their own time limit.
 const REQUESTS_MAX: usize = 64;
+
+/// The permits of each client that runs.
+static PERMITS: Mutex<Vec<Weak<Semaphore>>> = Mutex::new(Vec::new());
 
 type Job = (Fetch, Limits, oneshot::Sender<Result<Fetched, FetchError>>);
 
@@ -64,8 +71,9 @@ impl SharedClient {
 
 async fn serve(client: Outbound, mut jobs: mpsc::Receiver<Job>) {
     let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
-    while let Ok(permit) = permits.clone().acquire_owned().await
-        && let Some((fetch, limits, mut reply)) = jobs.recv().await
+    register(&permits);
+    while let Some((fetch, limits, mut reply)) = jobs.recv().await
+        && let Ok(permit) = permits.clone().acquire_owned().await
     {
         let client = client.clone();
         tokio::task::spawn_local(async move {
@@ -97,6 +105,18 @@ impl HttpClient for SharedClient {
             fetched.unwrap_or_else(|| Err(FetchError::Send("the client's thread doesn't run".to_owned())))
         })
     }
+}
+
+fn register(permits: &Arc<Semaphore>) {
+    let mut all = PERMITS.lock();
+    all.retain(|permits| permits.strong_count() > 0);
+    all.push(Arc::downgrade(permits));
+}
+
+/// The requests of the busiest client.
+pub fn occupancy() -> Occupancy {
+    let free = PERMITS.lock().iter().filter_map(Weak::upgrade).map(|permits| permits.available_permits()).min();
+    Occupancy::from_free("outbound_requests", WhenFull::Wait, free.unwrap_or(REQUESTS_MAX), REQUESTS_MAX)
 }
 
 #[cfg(test)]

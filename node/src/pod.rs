@@ -2,6 +2,7 @@
 //! and stops in turn with the others. What concerns only Kubernetes and Raft is in [`octelium_k8s::members`].
 
 mod enter;
+mod majority;
 mod peers;
 mod repair;
 mod volume;
@@ -14,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use octelium_consensus::Replica;
+use octelium_consensus::{Freshness, Replica};
 use octelium_control::Control;
 use octelium_k8s::{
     Release,
@@ -68,6 +69,8 @@ pub struct Pod {
     volume: Volume,
     startup: StartupStage,
     observed: tokio::sync::watch::Receiver<Observed>,
+    /// Set once the node has settled.
+    freshness: OnceLock<Freshness>,
     /// Set if this start makes a cluster.
     replaces: OnceLock<Replaced>,
     /// An `octelium-node found` that waits for its answer.
@@ -101,6 +104,7 @@ impl Pod {
             volume,
             startup: served.startup.clone(),
             observed,
+            freshness: OnceLock::new(),
             replaces: OnceLock::new(),
             order: Mutex::default(),
             restart: OnceLock::new(),
@@ -112,10 +116,27 @@ impl Pod {
     ///
     /// # Errors
     /// [`Restart`] if another pod's cluster was recorded first.
-    pub(crate) async fn settle(&self, replica: &Replica, control: &Control, tasks: &mut Tasks) -> Result<()> {
+    pub(crate) async fn settle(
+        &self,
+        replica: &Replica,
+        control: &Control,
+        freshness: &Freshness,
+        tasks: &mut Tasks,
+    ) -> Result<()> {
         let (node, pod) = (replica.node_id(), self.settings.name.clone());
         let record = Cluster::of(&self.volume, node)?.context("this node has no certificate")?.record();
-        roster::register(replica, control, node, &pod).await?;
+        self.freshness.get_or_init(|| freshness.clone());
+        if freshness.has_caught_up() {
+            roster::register(replica, control, node, &pod).await?;
+        } else {
+            let args = (replica.clone(), control.clone(), freshness.clone(), pod.clone());
+            tasks.finishing("kubernetes_roster", args, |(replica, control, freshness, pod)| async move {
+                freshness.caught_up().await;
+                while roster::register(&replica, &control, replica.node_id(), &pod).await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+            });
+        }
         if let Some(Replaced { clusters, heartbeat }) = self.replaces.get().cloned() {
             let record = Record { founder: pod.clone(), replaces: clusters, heartbeat, ..record.clone() };
             Box::pin(self.complete_founding(&record, control)).await?;
@@ -136,7 +157,8 @@ impl Pod {
 
     /// Waits for this node's turn to stop. Returns whether another node could take over from it.
     pub(crate) async fn wait_for_turn(&self, replica: &Replica, control: &Control) -> bool {
-        if self.restart.get().is_some() {
+        // A pod that never found its cluster would wait in vain, and delay its replacement.
+        if self.restart.get().is_some() || !self.freshness.get().is_some_and(Freshness::has_caught_up) {
             return false;
         }
         let turn = tokio::select! {

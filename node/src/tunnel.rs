@@ -23,6 +23,7 @@ use octelium_control::{
     Control,
     connect::{self, TunnelTable, Udp},
 };
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_proxy::{identity::view_age::ViewAge, shutdown::Shutdown};
 use octelium_tunnel::{Budget, Endpoint, PrivateKey};
 use tokio::sync::{mpsc, watch};
@@ -32,7 +33,6 @@ use self::{dns::Dns, host::TunnelHost};
 use crate::{
     cluster::relay::{self, Relay},
     config::Config,
-    system::memory,
     tasks::Tasks,
 };
 
@@ -128,7 +128,7 @@ impl Tunnels {
         let endpoint = wireguard.as_ref().map(|udp| udp.endpoint.clone());
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..config.workers).map(|_| mpsc::channel(WORK_MAX)).unzip();
         let inlet = Arc::new(Inlet { workers: senders, next: AtomicUsize::new(0), spoofed: AtomicU64::new(0) });
-        let budget = Budget::new(config.tunnel.buffer_bytes_max.unwrap_or_else(memory::for_tunnels));
+        let budget = Budget::new(config.tunnel.buffer_bytes_max.unwrap_or(octelium_http::memory::TUNNELS.bytes()));
         let (table, running) = control.start_tunnels(connect::Settings {
             wireguard,
             budget: budget.clone(),
@@ -157,6 +157,15 @@ impl Tunnels {
         self.table.stop();
         self.is_stopping.send_replace(true);
         self.is_stopping.closed().await;
+    }
+
+    pub(crate) fn occupancy(&self) -> [Occupancy; 3] {
+        let free = self.inlet.workers.iter().map(mpsc::Sender::capacity).min().unwrap_or(WORK_MAX);
+        [
+            Occupancy::new("tunnel_buffer_bytes", WhenFull::Refuse, self.budget.used(), self.budget.bytes_max()),
+            Occupancy::from_free("tunnel_queue", WhenFull::Refuse, free, WORK_MAX),
+            self.dns.occupancy(),
+        ]
     }
 }
 

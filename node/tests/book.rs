@@ -38,7 +38,7 @@ pages! {
     guards prompts policies approvals why calls testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
     lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate history console backups cluster access_log telemetry metrics rescue
     configuration octeliumctl explain access_record rotation litellm usage conversations teams review client_certificates api_to_tools openapi mirrors external_authorization queues own_models
-    gateway_api ingress_nginx notifications frameworks install example_ai_gateway example_api_with_tools
+    gateway_api ingress_nginx restart notifications frameworks install example_ai_gateway example_api_with_tools
 }
 
 fn page_of(test: &str) -> String {
@@ -46,6 +46,7 @@ fn page_of(test: &str) -> String {
 }
 
 fn follow(name: &str) {
+    std::thread::sleep(octelium_testkit::calendar::wait_for_day());
     let page = Page::read(name).unwrap();
     let lacks_grpcurl = page.text.contains("\ngrpcurl ") && skip::tool("grpc/bin/grpcurl").is_none();
     if !lacks_grpcurl && sandbox::is_available() {

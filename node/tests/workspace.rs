@@ -205,7 +205,7 @@ const LAYERS: &str = "data_dir join_token tasks startup outbound config system c
                       endpoints served files listener pod admin node quickstart policy_test";
 
 /// The modules of `node/control/src`, lowest first.
-const CONTROL_LAYERS: &str = "change resources reports identity cluster events notify explain rpc";
+const CONTROL_LAYERS: &str = "change resources reports identity cluster events notify explain pools rpc";
 
 /// The path, layer and code of each file of a library, except its root. Comments are left out.
 fn layered_files(top: &str, layers: &str) -> Vec<(PathBuf, usize, String)> {
@@ -307,7 +307,7 @@ const PROXY_LAYERS: [&str; 5] = [
     "inbound identity decision upstream observe plugins guard grpc built_in exchange protocol respond response_guard shutdown",
     "llm",
     "mcp",
-    "console_call pipeline playground rehearsal",
+    "console_call pipeline playground pools rehearsal",
 ];
 
 /// The files and folders that may import a higher module.

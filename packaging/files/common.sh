@@ -19,6 +19,15 @@ systemd_runs() {
     [ -d /run/systemd/system ]
 }
 
+# Restarts the running node with the program $1. The command $2 does so if the node is too old for that, or can't be asked.
+restart_node() {
+    status=0
+    "$1" restart --config /etc/octelium/node.yaml || status=$?
+    [ $status -eq 3 ] || return $status
+    echo "Restarting the node through systemd instead."
+    "$2" restart octelium.service
+}
+
 print_first_steps() {
     if [ -e /var/lib/octelium/sealing.key ]; then
         echo "Octelium is installed, but not started. It has a cluster's data in /var/lib/octelium. To start it:"

@@ -1,7 +1,6 @@
 # Settings of this node. `octelium-node start --help` lists them all.
 # After a change, run:
-#   octelium-node check --config /etc/octelium/node.yaml
-#   systemctl restart octelium
+#   octelium-node restart --config /etc/octelium/node.yaml
 
 # Set the domain before the first start. That start creates a cluster, whose domain can't be changed.
 #domain: example.com

@@ -9,7 +9,11 @@ use http::{HeaderValue, StatusCode, header};
 use octelium_api::core::service::spec::config::http::{Compression as Block, compression::Algorithm};
 use octelium_http::{Body, Headers, Response};
 
-pub use self::{coding::Coding, decode::decode, etag::KnownTags};
+pub use self::{
+    coding::Coding,
+    decode::{decode, occupancy},
+    etag::KnownTags,
+};
 use self::{coding::items, encode::Encoding};
 use crate::{Reservation, edits::OF_ENCODED_BODY};
 

@@ -8,9 +8,14 @@
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use hashbrown::HashMap;
+use octelium_http::{
+    memory,
+    occupancy::{Occupancy, WhenFull},
+};
 use tokio::sync::{Mutex, Notify};
 
 /// Something of which a worker has a limited amount.
@@ -18,7 +23,7 @@ use tokio::sync::{Mutex, Notify};
 pub enum Pool {
     /// Calls of scripts, those that wait for the upstream's response included.
     ScriptCalls,
-    /// The memory of these calls.
+    /// The memory of these calls. All workers together have [`memory::SCRIPTS`].
     ScriptBytes,
     /// VMs that have a call.
     ScriptVms,
@@ -44,13 +49,27 @@ impl Pool {
 
     /// How much nobody holds.
     pub fn free(self) -> usize {
-        self.capacity().saturating_sub(USED.with(|used| used[self as usize].get()))
+        let of_worker = self.capacity().saturating_sub(USED.with(|used| used[self as usize].get()));
+        match self {
+            Self::ScriptBytes => of_worker.min(memory::SCRIPTS.bytes().saturating_sub(script_bytes())),
+            _ => of_worker,
+        }
     }
 
     /// How many teams, and Services outside teams, hold any of it.
     pub fn holders(self) -> usize {
         HOLDERS.with(|holders| holders[self as usize].get())
     }
+}
+
+/// Workers count their [`Pool::ScriptBytes`] for the node in whole units, so that small calls rarely write what they share.
+const SCRIPT_UNIT_BYTES: usize = 128 << 10;
+
+static SCRIPT_UNITS: AtomicUsize = AtomicUsize::new(0);
+
+/// What the calls of scripts hold on all workers.
+pub fn script_bytes() -> usize {
+    SCRIPT_UNITS.load(Relaxed) * SCRIPT_UNIT_BYTES
 }
 
 type Counts = [Cell<usize>; POOLS];
@@ -164,12 +183,19 @@ impl Slot {
     /// Changes its size, whether there is room or not.
     pub fn resize(&mut self, amount: usize) {
         let (index, before) = (self.pool as usize, std::mem::replace(&mut self.amount, amount));
+        if amount == before {
+            return;
+        }
         if self.account.team.is_some() {
             self.account.held[index].update(|held| held + amount - before);
         }
         let held = &self.account.holder().held[index];
         let was_holder = held.replace(held.get() + amount - before) > 0;
-        USED.with(|used| used[index].update(|used| used + amount - before));
+        let used = USED.with(|used| used[index].replace(used[index].get() + amount - before));
+        let units = ((used + amount - before) / SCRIPT_UNIT_BYTES).wrapping_sub(used / SCRIPT_UNIT_BYTES);
+        if units != 0 && self.pool == Pool::ScriptBytes {
+            SCRIPT_UNITS.fetch_add(units, Relaxed);
+        }
         HOLDERS.with(|all| all[index].update(|all| all + usize::from(held.get() > 0) - usize::from(was_holder)));
     }
 }
@@ -181,6 +207,21 @@ impl Drop for Slot {
             self.account.fetch_ended.notify_waiters();
         }
     }
+}
+
+/// The pools of the worker that calls it, and the node's memory for scripts.
+pub fn occupancy() -> [Occupancy; 6] {
+    let of = |name, when_full, pool: Pool| {
+        Occupancy::new(name, when_full, USED.with(|used| used[pool as usize].get()), pool.capacity())
+    };
+    [
+        of("script_calls", WhenFull::Refuse, Pool::ScriptCalls),
+        of("script_vms", WhenFull::Refuse, Pool::ScriptVms),
+        of("script_fetches", WhenFull::Wait, Pool::Fetches),
+        of("processor_streams", WhenFull::Refuse, Pool::ProcessorStreams),
+        of("worker_script_bytes", WhenFull::Refuse, Pool::ScriptBytes),
+        Occupancy::new("script_bytes", WhenFull::Refuse, script_bytes(), memory::SCRIPTS.bytes()),
+    ]
 }
 
 #[cfg(test)]

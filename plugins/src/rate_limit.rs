@@ -49,6 +49,8 @@ pub struct RateLimit {
     pub is_shadow: bool,
     /// Whether requests go on while nobody can say if the limit is reached.
     pub allows_unavailable: bool,
+    /// Whether each node then enforces its own part of the limit.
+    pub has_parts: bool,
     /// Its item of `RateLimit-Policy`.
     policy: HeaderValue,
     /// Why a request is refused, for its record.
@@ -210,6 +212,7 @@ impl PluginType for RateLimit {
             key,
             is_shadow,
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
+            has_parts: block.on_unavailable() == rate_limit::OnUnavailable::Local,
             policy: HeaderValue::from_str(&policy)
                 .map_err(|_| violation("limit", "can't stand in a header".to_owned()))?,
             cause: format!("plugin `{name}`: {limit} in {window:?} are reached"),

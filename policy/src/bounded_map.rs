@@ -63,6 +63,11 @@ impl<K: Hash + Eq, V, const MAX: usize> BoundedMap<K, V, MAX> {
         let last_evicted = *writes.select_nth_unstable(MAX.div_ceil(8) - 1).1;
         self.entries.retain(|_, (_, write)| *write > last_evicted);
     }
+
+    /// How many entries it has.
+    pub fn count(&self) -> usize {
+        self.entries.len()
+    }
 }
 
 #[cfg(test)]

@@ -1,19 +1,20 @@
 //! The files of the journal: one for each start of the node, until a later start has reported it.
 //!
 //! A file has the magic, the kernel's boot ID, and then a frame for each record, in Protocol Buffers. A write survives the
-//! process at once, and the machine about a second later.
+//! process at once, and the machine about a second later, unless its record asks to be flushed.
 
-mod frames;
+pub(crate) mod frames;
 
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, FileExt},
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock},
+    sync::Arc,
     time::Duration,
 };
 
+use octelium_consensus::boot_id;
 use prost::Message;
 use tokio::{
     sync::Notify,
@@ -32,16 +33,13 @@ const GROWTH_BYTES: usize = 4 << 20;
 /// Also how often a journal that failed is tried again.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
-static BOOT_ID: LazyLock<Option<[u8; 36]>> =
-    LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok()?.first_chunk().copied());
-
 /// What the next start would find.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Written {
     Whole,
     /// No file, or one that says that it is torn.
     Torn,
-    /// A file that lacks records and doesn't say so.
+    /// A file that lacks records, at least after a reboot, and doesn't say so.
     Stale,
 }
 
@@ -50,6 +48,8 @@ pub(super) struct Writer {
     /// The open file, and how many more bytes it takes.
     file: Option<(File, usize)>,
     failure: Option<(Instant, Written)>,
+    /// A flush has failed, so each write tries another.
+    owes_flush: bool,
     is_dirty: Arc<Notify>,
     _syncing: JoinSet<()>,
 }
@@ -59,7 +59,7 @@ impl Writer {
         let (path, is_dirty) = (Arc::<Path>::from(path(directory, sender)), Arc::new(Notify::new()));
         let mut syncing = JoinSet::new();
         syncing.spawn(sync(Arc::clone(&path), Arc::clone(&is_dirty)));
-        Self { path, file: None, failure: None, is_dirty, _syncing: syncing }
+        Self { path, file: None, failure: None, owes_flush: false, is_dirty, _syncing: syncing }
     }
 
     /// Appends the record, or starts over with a checkpoint that includes it.
@@ -69,20 +69,22 @@ impl Writer {
         }
         let (path, open) = (Arc::clone(&self.path), self.file.take().filter(|(_, room)| *room > 0));
         let record = if open.is_some() { record } else { checkpoint() };
+        let flushes = record.is_flushed || self.owes_flush;
         let writing = blocking(move || {
             let bytes = frame(&record.encode_to_vec())?;
-            let Some((mut file, room)) = open else { return Ok((create(&path, &bytes)?, bytes.len() + GROWTH_BYTES)) };
+            let Some((mut file, room)) = open else {
+                return Ok((create(&path, &bytes)?, bytes.len() + GROWTH_BYTES, false));
+            };
             file.write_all(&bytes)?;
-            if record.is_closed {
-                file.sync_data()?;
-            }
-            Ok((file, room.saturating_sub(bytes.len())))
+            let owes_flush = flushes && file.sync_data().is_err();
+            Ok((file, room.saturating_sub(bytes.len()), owes_flush))
         });
         match writing.await {
-            Ok(open) => {
-                (self.file, self.failure) = (Some(open), None);
+            Ok((file, room, owes_flush)) => {
+                (self.file, self.failure) = (Some((file, room)), None);
+                self.owes_flush = owes_flush;
                 self.is_dirty.notify_one();
-                Written::Whole
+                if owes_flush { Written::Stale } else { Written::Whole }
             }
             Err(error) => {
                 if self.failure.is_none() {
@@ -118,7 +120,7 @@ fn create(path: &Path, first: &[u8]) -> io::Result<File> {
     let (directory, temporary) = (path.parent().unwrap_or(path), path.with_file_name("next"));
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut file = File::create(&temporary)?;
-    file.write_all(&[&MAGIC[..], &BOOT_ID.unwrap_or([0; 36]), first].concat())?;
+    file.write_all(&[&MAGIC[..], &boot_id().unwrap_or([0; 36]), first].concat())?;
     file.sync_data()?;
     fs::rename(temporary, path)?;
     File::open(directory)?.sync_all()?;
@@ -128,8 +130,13 @@ fn create(path: &Path, first: &[u8]) -> io::Result<File> {
 /// Overwriting needs no room on most file systems.
 fn mark_torn(path: &Path) -> io::Result<()> {
     fs::remove_file(path.with_file_name("next")).ok(); // there may be none
-    let marked = File::options().write(true).open(path).and_then(|file| file.write_all_at(&TORN, MAGIC.len() as u64));
-    marked.or_else(|_| fs::remove_file(path)).or_else(|error| match error.kind() {
+    if let Ok(file) = File::options().write(true).open(path)
+        && file.write_all_at(&TORN, MAGIC.len() as u64).is_ok()
+    {
+        return file.sync_data();
+    }
+    let removed = fs::remove_file(path).and_then(|()| File::open(path.parent().unwrap_or(path))?.sync_all());
+    removed.or_else(|error| match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Ok(()),
         _ => Err(error),
     })
@@ -150,7 +157,7 @@ pub(super) async fn read(directory: &Path, sender: u64) -> Option<Journal> {
 }
 
 fn parse(sender: u64, bytes: &[u8]) -> Journal {
-    let (boot_id, mut rest) = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).unwrap_or((&TORN, &[]));
+    let (boot, mut rest) = bytes.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).unwrap_or((&TORN, &[]));
     let mut records = Vec::new();
     while let Some((payload, after)) = unframe(rest)
         && let Ok(record) = Record::decode(payload)
@@ -158,7 +165,7 @@ fn parse(sender: u64, bytes: &[u8]) -> Journal {
         records.push(record);
         rest = after;
     }
-    Journal { sender, records, is_torn: *boot_id == TORN || !rest.is_empty(), is_rebooted: Some(*boot_id) != *BOOT_ID }
+    Journal { sender, records, is_torn: *boot == TORN || !rest.is_empty(), is_rebooted: Some(*boot) != boot_id() }
 }
 
 pub(super) async fn remove(directory: &Path, sender: u64) {

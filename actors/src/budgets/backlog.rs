@@ -11,13 +11,13 @@ use octelium_consensus::state::{
 };
 use prost::Message;
 
-use super::Key;
+use super::{Key, durability::Durability, tally::Tally};
 
 /// The rest of a request's reports is for requests that wait.
 const CHARGES_MAX: usize = REPORTS_MAX / 4 * 3;
 const ROW_BYTES_MAX: usize = 1 << 20;
 /// While more batches than this wait, each User's further rows are limited.
-const BATCHES_FREE: usize = 32;
+pub(super) const BATCHES_FREE: usize = 32;
 const FURTHER_ROWS_MAX: usize = 64;
 
 /// What changed since the last record.
@@ -38,6 +38,12 @@ pub struct Record {
     /// The node is stopping, and admits nothing more.
     #[prost(bool, tag = "5")]
     pub is_closed: bool,
+    /// It must be on the disk before the node goes on.
+    #[prost(bool, tag = "6")]
+    pub is_flushed: bool,
+    /// So will be the next record that concerns a ceiling. If none follows, a reboot has lost nothing of ceilings.
+    #[prost(bool, tag = "7")]
+    pub promises_flush: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -72,7 +78,7 @@ impl Charge {
 /// What one request carries.
 #[derive(Default)]
 pub(super) struct Batch {
-    pub(super) charges: BTreeMap<Key, Charge>,
+    pub(super) charges: BTreeMap<Key, Tally>,
     rows: BTreeMap<Labels, Sums>,
     row_bytes: usize,
 }
@@ -82,9 +88,13 @@ impl Batch {
         self.rows.iter().map(|(labels, sums)| Row { labels: labels.clone(), sums: *sums }).collect()
     }
 
+    /// What it charges to the key's account, and hasn't left the window.
+    pub(super) fn counted(&self, key: Key, now: u64) -> u64 {
+        self.charges.range(key.of_account()).map(|(_, tally)| tally.counted(now)).fold(0, u64::saturating_add)
+    }
+
     fn charge(&mut self, charge: &Charge) {
-        let sum = self.charges.entry(charge.key()).or_insert_with(|| Charge { used: 0, ..charge.clone() });
-        (sum.used, sum.at) = (sum.used.saturating_add(charge.used), sum.at.max(charge.at));
+        self.charges.entry(charge.key()).or_insert_with(|| Tally::new(charge)).add(charge.used, charge.at);
     }
 
     fn count(&mut self, row: &Row) {
@@ -105,6 +115,9 @@ pub(super) struct Backlog {
     /// By User; see [`BATCHES_FREE`].
     further_rows: HashMap<String, usize>,
     unwritten: Option<Record>,
+    /// Whether that record has a charge or an estimate of a ceiling, or precedes a report on one.
+    pub(super) concerns_ceiling: bool,
+    durability: Durability,
 }
 
 impl Backlog {
@@ -115,6 +128,7 @@ impl Backlog {
 
     pub(super) fn charge(&mut self, charge: Charge) {
         let key = charge.key();
+        self.concerns_ceiling |= charge.is_ceiling;
         let number = self.place(|batch| batch.charges.len() < CHARGES_MAX || batch.charges.contains_key(&key));
         self.batches.entry(number).or_default().charge(&charge);
         self.record().settled.entry(number).or_default().charges.push(charge);
@@ -148,6 +162,7 @@ impl Backlog {
 
     /// Notes what a crash would charge for a call.
     pub(super) fn estimate(&mut self, call: u64, estimate: Spending) {
+        self.concerns_ceiling |= estimate.charges.iter().any(|charge| charge.is_ceiling);
         self.set_estimate(call, estimate.clone());
         self.record().estimates.insert(call, estimate);
     }
@@ -178,16 +193,29 @@ impl Backlog {
         self.unwritten.get_or_insert_default()
     }
 
-    pub(super) fn take_record(&mut self, is_closed: bool) -> Option<Record> {
-        Some(Record { sent: self.sent, applied: self.applied, is_closed, ..self.unwritten.take()? })
+    pub(super) fn take_record(&mut self, is_closed: bool, now: u64) -> Option<Record> {
+        let record = self.unwritten.take()?;
+        let is_flushed = std::mem::take(&mut self.concerns_ceiling) && self.durability.count(now) || is_closed;
+        let promises_flush = self.durability.is_promised();
+        Some(Record { sent: self.sent, applied: self.applied, is_closed, is_flushed, promises_flush, ..record })
     }
 
     /// One record that replaces all that were taken.
     pub(super) fn checkpoint(&self, is_closed: bool) -> Record {
-        let spending =
-            |batch: &Batch| Spending { charges: batch.charges.values().cloned().collect(), rows: batch.rows() };
+        let spending = |batch: &Batch| Spending {
+            charges: batch.charges.values().flat_map(Tally::charges).collect(),
+            rows: batch.rows(),
+        };
         let settled = self.batches.iter().map(|(number, batch)| (*number, spending(batch))).collect();
-        Record { sent: self.sent, applied: self.applied, settled, estimates: self.estimates.clone(), is_closed }
+        Record {
+            sent: self.sent,
+            applied: self.applied,
+            settled,
+            estimates: self.estimates.clone(),
+            is_closed,
+            is_flushed: true,
+            promises_flush: self.durability.is_promised(),
+        }
     }
 
     pub(super) fn replay(&mut self, record: Record) {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -17,11 +18,13 @@ use octelium_consensus::{
         grants::CounterDigest,
     },
 };
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::{
-    Hold, Refused,
+    Hold, OnUnavailable, Refused,
+    backlog::BATCHES_FREE,
     purse::{Purse, Urgency, until},
 };
 use crate::{
@@ -32,6 +35,8 @@ use crate::{
 
 /// The most requests that wait.
 const WAITERS_MAX: usize = 10_000;
+/// The most shares. One is kept as long as its account, so this also bounds what one caller adds to the replicated state.
+pub(super) const POSITIONS_MAX: usize = 250_000;
 /// The longest wait for the log. It covers an election, and a second one after a split vote.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
@@ -40,6 +45,13 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 pub(crate) struct Key {
     pub(super) id: CounterDigest,
     pub(super) limit: u64,
+}
+
+impl Key {
+    /// The keys of its account under all limits.
+    pub(super) fn of_account(self) -> RangeInclusive<Self> {
+        Self { limit: 0, ..self }..=Self { limit: u64::MAX, ..self }
+    }
 }
 
 /// What the holder must know of a budget.
@@ -105,6 +117,9 @@ pub(crate) struct Desk {
     pub(super) is_closed: AtomicBool,
     pub(crate) awaits_upgrade: AtomicBool,
     pub(super) warnings: Mutex<BTreeMap<Warning, u64>>,
+    pub(super) calls_in_flight: AtomicUsize,
+    /// The requests that wait for the log.
+    pub(super) batches: AtomicUsize,
 }
 
 impl Desk {
@@ -122,7 +137,7 @@ impl Desk {
         need: Need,
         unix_nanos: i64,
         wait: Duration,
-        allows_unavailable: bool,
+        on_unavailable: OnUnavailable,
     ) -> Result<(Ticket, Mail), Refused> {
         let now = boot_time_ns();
         let seat = Seat::take(&self.seats, terms.owner).ok_or(Refused::Unavailable)?;
@@ -136,7 +151,7 @@ impl Desk {
             since: now,
             patient_until,
             deadline,
-            allows_unavailable,
+            on_unavailable,
             asked: None,
             is_answered: false,
             reply,
@@ -150,7 +165,15 @@ impl Desk {
         self.awaits_upgrade.load(Relaxed)
     }
 
-    pub(super) fn close(&self) {
+    pub(super) fn occupancy(&self) -> [Occupancy; 3] {
+        [
+            Occupancy::new("budget_waiters", WhenFull::Refuse, self.seats.taken.load(Relaxed), WAITERS_MAX),
+            Occupancy::new("budget_accounts", WhenFull::Refuse, self.purses.len(), POSITIONS_MAX),
+            Occupancy::new("usage_backlog", WhenFull::Drop, self.batches.load(Relaxed), BATCHES_FREE),
+        ]
+    }
+
+    pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
     }
 
@@ -201,7 +224,7 @@ pub(super) struct Waiter {
     /// Until then it waits for refunds.
     pub(super) patient_until: u64,
     pub(super) deadline: u64,
-    pub(super) allows_unavailable: bool,
+    pub(super) on_unavailable: OnUnavailable,
     /// What the request under way asks for it.
     pub(super) asked: Option<u64>,
     /// The log has answered such a request.

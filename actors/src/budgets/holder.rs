@@ -9,7 +9,7 @@ use std::{
 };
 
 use octelium_consensus::state::{
-    budgets::{Accounts, BudgetRequest, Name, REPORTS_MAX},
+    budgets::{Accounts, BudgetRequest, InjectedBug, Name, REPORTS_MAX},
     grants::CounterDigest,
     usage::Row,
 };
@@ -17,9 +17,11 @@ use octelium_consensus::state::{
 use super::{
     Budgets, Refused, Warning,
     backlog::{Backlog, Record, Spending},
-    desk::{Desk, Key, Mail, Terms, Waiter},
-    position::{Mode, Moment, Position},
+    desk::{Desk, Key, Mail, POSITIONS_MAX, Terms, Waiter},
+    outage::{Outage, Parts, Unreported},
+    position::{Mode, Moment, Position, Settled},
     purse::{Purse, Urgency},
+    recovery::Recovery,
 };
 use crate::{
     rate_limiter::Shares,
@@ -43,8 +45,6 @@ const UPGRADE_PAUSE_NS: u64 = 1_000 * MS;
 const ANSWER_WITHIN_NS: u64 = 5_000 * MS;
 /// How often an unused share is looked at, to see whether it can be forgotten.
 const SWEEP_EVERY_NS: u64 = 600_000 * MS;
-/// The most shares. One is kept as long as its account, so this also bounds what one caller adds to the replicated state.
-const POSITIONS_MAX: usize = 250_000;
 
 /// The request that is under way.
 struct Sent {
@@ -93,6 +93,9 @@ pub struct Holder {
     /// The newest log time that was seen, and when.
     seen: (u64, u64),
     flush: Flushing,
+    parts: Parts,
+    /// Whether the last write of the journal has succeeded.
+    is_journaled: bool,
 }
 
 impl Holder {
@@ -131,6 +134,8 @@ impl Holder {
             failing_since: None,
             seen: (0, 0),
             flush: Flushing::default(),
+            parts: Parts::default(),
+            is_journaled: true,
         }
     }
 
@@ -149,14 +154,30 @@ impl Holder {
         self.set_mode(if is_drained { Mode::Drained } else { Mode::Serving }, now);
     }
 
+    /// Says whether the node is without a quorum, before each poll. `log_time`: that of its state.
+    pub fn set_outage(&mut self, outage: Option<Outage>, log_time: u64, now: u64) {
+        if let Some(outage) = outage.filter(|_| self.seen.1 == 0) {
+            // Windows have moved on since the stored state was current.
+            self.seen = (log_time, outage.confirmed_at);
+        }
+        self.parts.set_outage(outage, self.sent.as_ref().map(|sent| now.saturating_sub(sent.first_at)));
+    }
+
+    /// Counts what a former start hasn't reported against the node's parts, until the caller drops it.
+    pub fn inherit(&mut self, former: &Arc<Recovery>) {
+        self.parts.former_starts.push(Arc::downgrade(former));
+    }
+
     /// Makes the next poll collect what workers have noted.
     pub fn collect_now(&mut self) {
         self.collect_at = Some(0);
     }
 
     /// What the journal must have before the request of the last poll is sent.
-    pub fn take_record(&mut self) -> Option<Record> {
-        self.backlog.take_record(self.mode == Mode::Closed)
+    pub fn take_record(&mut self, now: u64) -> Option<Record> {
+        let record = self.backlog.take_record(self.mode == Mode::Closed, now)?;
+        self.is_journaled = true;
+        Some(record)
     }
 
     /// One record that replaces all that were taken.
@@ -166,6 +187,7 @@ impl Holder {
 
     /// Notes that a crash would lose what the log doesn't have.
     pub fn journal_failed(&mut self, now: u64) {
+        self.is_journaled = false;
         self.send_batch_by(now + USAGE_AT_RISK_NS);
     }
 
@@ -196,9 +218,12 @@ impl Holder {
             self.collect_at.get_or_insert(now + COLLECT_AFTER_NS);
         }
         let may_report = self.sent.is_none() && !(self.queue.is_empty() && self.waiting.is_empty());
-        if self.collect_at.take_if(|at| *at <= now || may_report || flush > self.flush.number).is_some() {
+        // Only the journal knows what was spent of a part.
+        let is_urgent = may_report || flush > self.flush.number || self.parts.are_in_use();
+        if self.collect_at.take_if(|at| *at <= now || is_urgent).is_some() {
             self.collect(accounts, now);
         }
+        self.desk.batches.store(self.backlog.batches.len(), Relaxed);
         self.judge(accounts, now);
         self.flush(flush, now);
         if now < self.not_before {
@@ -232,7 +257,14 @@ impl Holder {
 
     fn moment<'a>(&self, accounts: &'a Accounts, key: Key, now: u64) -> Moment<'a> {
         let log_time = self.seen.0.saturating_add(now.saturating_sub(self.seen.1));
-        Moment { account: accounts.get(&key.id), sender: self.sender, now, log_time, bug: accounts.injected_bug() }
+        Moment {
+            accounts,
+            account: accounts.get(&key.id),
+            sender: self.sender,
+            now,
+            log_time,
+            bug: accounts.injected_bug(),
+        }
     }
 
     fn set_mode(&mut self, mode: Mode, now: u64) {
@@ -274,6 +306,7 @@ impl Holder {
             }
             changes.ended.into_iter().for_each(|call| self.backlog.estimate(call, Spending::default()));
         }
+        self.desk.calls_in_flight.store(self.backlog.estimates.len(), Relaxed);
         let is_full = self.backlog.last() > self.backlog.sent + 1;
         self.send_batch_by(if is_full || self.mode != Mode::Serving { now } else { now + USAGE_WITHIN_NS });
     }
@@ -363,10 +396,18 @@ impl Holder {
             Some(_) if self.desk.awaits_upgrade() => Duration::MAX,
             since => Duration::from_nanos(now.saturating_sub(since.unwrap_or(now))),
         };
+        if !self.is_journaled && self.parts.are_in_use() && !self.waiting.is_empty() {
+            // Nothing else would try the journal again.
+            self.backlog.record();
+        }
+        let may_use_parts = self.is_journaled && self.mode != Mode::Closed;
         for key in std::mem::take(&mut self.waiting) {
             let moment = self.moment(accounts, key, now);
+            let part = self.parts.get(key, moment, || self.unreported(key, now)).filter(|_| may_use_parts);
             let Some(position) = self.positions.get_mut(&key) else { continue };
+            let blocked = part.map(|part| position.judge_by_part(moment, part));
             let asks = position.judge(moment, outage, self.mode);
+            position.waiters.extend(blocked.unwrap_or_default());
             if !position.waiters.is_empty() {
                 self.waiting.insert(key);
             }
@@ -374,6 +415,12 @@ impl Holder {
                 self.enqueue(key);
             }
         }
+    }
+
+    fn unreported(&self, key: Key, now: u64) -> Unreported {
+        let spent = self.backlog.batches.values().map(|batch| batch.counted(key, now));
+        let reserved = self.positions.range(key.of_account()).map(|(_, position)| position.reserved());
+        Unreported { spent: spent.fold(0, u64::saturating_add), reserved: reserved.fold(0, u64::saturating_add) }
     }
 
     /// Takes in the answers to the request under way, if the state has them.
@@ -385,6 +432,7 @@ impl Holder {
         let Some(Sent { request, keys, first_at }) = self.sent.take() else { return };
         (self.failing_since, self.not_before) = (None, first_at + self.tick);
         self.backlog.confirm(request.sequence);
+        self.parts.answered();
         self.desk.awaits_upgrade.store(false, Relaxed);
         for ((key, report), answer) in keys.into_iter().zip(&request.reports).zip(&receipt.answers) {
             let moment = self.moment(accounts, key, now);
@@ -426,8 +474,13 @@ impl Holder {
             return None;
         }
         let batch = self.backlog.send();
-        let charges = batch.charges.iter().map(|(key, charge)| (*key, Amount { used: charge.used, at: charge.at }));
-        let (mut amounts, rows): (BTreeMap<Key, Amount>, _) = (charges.collect(), batch.rows());
+        let charges = batch.charges.iter().map(|(key, tally)| {
+            let total = tally.total.used;
+            let used =
+                if accounts.injected_bug() == Some(InjectedBug::ReportExpired) { total } else { tally.counted(now) };
+            (*key, Settled { total, counted: Amount { used, at: tally.total.at } })
+        });
+        let (mut amounts, rows): (BTreeMap<Key, Settled>, _) = (charges.collect(), batch.rows());
         let (sender, sequence) = (self.sender, self.backlog.sent);
         self.batch_at = (self.backlog.last() > sequence).then_some(now);
         if self.is_flush_queued() {
@@ -438,7 +491,7 @@ impl Holder {
         {
             amounts.entry(key).or_default();
         }
-        let report = |(key, amount): (Key, Amount)| {
+        let report = |(key, amount): (Key, Settled)| {
             let moment = self.moment(accounts, key, now);
             let position = self.positions.get_mut(&key).expect("a share with something to report isn't forgotten");
             if let Some(queued) = position.queued.take() {
@@ -448,6 +501,7 @@ impl Holder {
         };
         let (keys, reports) = amounts.into_iter().map(report).unzip();
         let request = BudgetRequest { sender, sequence, at: 0, reports, node: Some(self.node), rows };
+        self.backlog.concerns_ceiling |= request.reports.iter().any(|report| report.is_ceiling);
         Some(Sent { request, keys, first_at: now })
     }
 }

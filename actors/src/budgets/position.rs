@@ -6,13 +6,14 @@ use std::{
 };
 
 use octelium_consensus::state::budgets::{
-    Account, Answer, InjectedBug, NEEDS_MAX, Need, Report, spare_target, validity_ns,
+    Account, Accounts, Answer, InjectedBug, NEEDS_MAX, Need, Report, spare_target, validity_ns,
 };
 
 use super::{
-    Refused,
+    OnUnavailable, Refused,
     backlog::Charge,
     desk::{ANSWER_WITHIN, Key, Terms, Waiter},
+    outage::Part,
     purse::Purse,
 };
 use crate::usage::Amount;
@@ -28,13 +29,22 @@ const RESERVATIONS_AHEAD: u64 = 64;
 /// What the holder knows when it looks at a share.
 #[derive(Clone, Copy)]
 pub(super) struct Moment<'a> {
+    pub(super) accounts: &'a Accounts,
     pub(super) account: Option<&'a Account>,
     pub(super) sender: u64,
     /// This node's clock.
     pub(super) now: u64,
-    /// An estimate, good for refusing and for deciding when to ask. Nothing is admitted by it.
+    /// An estimate, good for refusing and for deciding when to ask. Only a [`Part`] admits by it.
     pub(super) log_time: u64,
     pub(super) bug: Option<InjectedBug>,
+}
+
+/// The charges that leave a share with one report.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Settled {
+    pub(super) total: u64,
+    /// Those that haven't left the window.
+    pub(super) counted: Amount,
 }
 
 /// How much spare a node wants.
@@ -55,6 +65,8 @@ pub(super) struct Position {
     held: u64,
     /// Settled, and not yet applied by the log.
     unreported: u64,
+    /// How much of that the request under way has.
+    reporting: u64,
     spare_wanted: u64,
     reported_at: u64,
     /// When it was last seen that requests reserve.
@@ -92,6 +104,7 @@ impl Position {
             waiters: Vec::new(),
             held: 0,
             unreported: 0,
+            reporting: 0,
             spare_wanted: 0,
             reported_at: 0,
             active_at: 0,
@@ -124,6 +137,12 @@ impl Position {
         let is_quiet = !self.is_in_flight && self.queued.is_none() && self.waiters.is_empty() && self.unreported == 0;
         // One reference is here, and one in the desk. A charge that isn't collected yet shows in the spare.
         is_quiet && !self.has_share() && Arc::strong_count(&self.purse) <= 2 && self.purse.spare.load(SeqCst) == 0
+    }
+
+    /// What requests in flight hold, with the charges that aren't collected yet.
+    pub(super) fn reserved(&self) -> u64 {
+        let taken = self.held.saturating_add_signed(-self.purse.spare.load(SeqCst));
+        taken.saturating_add(self.reporting).saturating_sub(self.unreported)
     }
 
     pub(super) fn charge(&self, Amount { used, at }: Amount) -> Charge {
@@ -159,6 +178,31 @@ impl Position {
         standing
     }
 
+    /// Admits and refuses the waiting requests that may use the node's part. Returns those that wait for its refunds.
+    pub(super) fn judge_by_part(&mut self, moment: Moment<'_>, mut part: Part) -> Vec<Waiter> {
+        let (now, left) = (moment.now, part.balance.unwrap_or(0));
+        let mut blocked = Vec::new();
+        for waiter in std::mem::take(&mut self.waiters).into_iter().filter(|waiter| !waiter.has_left()) {
+            match waiter.amount(part.unspent) {
+                _ if waiter.on_unavailable != OnUnavailable::Local => self.waiters.push(waiter),
+                Some(amount) if amount <= part.free => {
+                    part.free -= amount;
+                    self.purse.unspent.store(left.cast_signed(), SeqCst);
+                    waiter.answer(Ok(self.purse.overdraw(amount, part.free, now)));
+                }
+                _ if !part.is_final => self.waiters.push(waiter),
+                Some(_) if now < waiter.patient_until => blocked.push(waiter),
+                Some(_) => waiter.answer(Err(Refused::Held { left, is_stranded: false })),
+                None if waiter.amount(part.balance).is_some() => waiter.answer(Err(Refused::PartSpent)),
+                None => {
+                    let retry_after = self.retry_after(moment, waiter.need.least);
+                    waiter.answer(Err(Refused::Exceeded { retry_after, left }));
+                }
+            }
+        }
+        blocked
+    }
+
     /// Admits and refuses the waiting requests that need no answer of the log, which has been failing for `outage`.
     /// Returns whether to ask for the others.
     pub(super) fn judge(&mut self, moment: Moment<'_>, outage: Duration, mode: Mode) -> bool {
@@ -171,10 +215,11 @@ impl Position {
                 waiter.answer(Ok(hold));
                 continue;
             }
+            let allows_unavailable = waiter.on_unavailable == OnUnavailable::Allow;
             let gives_up = now >= waiter.deadline
                 || mode == Mode::Closed
                 || outage >= ANSWER_WITHIN && now >= waiter.since + SECOND
-                || outage >= Duration::from_secs(1) && waiter.allows_unavailable;
+                || outage >= Duration::from_secs(1) && allows_unavailable;
             let lacks = i128::from(amount.unwrap_or(0)) - standing.free - i128::from(self.purse.spare.load(SeqCst));
             // The state doesn't show what this node has yet to report.
             let is_known = is_fresh && !self.is_in_flight && (waiter.is_answered || self.unreported == 0);
@@ -183,8 +228,9 @@ impl Position {
                 let retry_after = self.retry_after(moment, waiter.need.least);
                 waiter.answer(Err(Refused::Exceeded { retry_after, left }));
             } else if is_held && now >= waiter.patient_until || is_fresh && now >= waiter.deadline {
-                waiter.answer(Err(Refused::Held { left }));
-            } else if gives_up && waiter.allows_unavailable {
+                let stranded = moment.accounts.stranded(&self.key.id, moment.log_time);
+                waiter.answer(Err(Refused::Held { left, is_stranded: amount > left.checked_sub(stranded) }));
+            } else if gives_up && allows_unavailable {
                 waiter.answer(Ok(self.purse.hold(0, now)));
             } else if gives_up {
                 waiter.answer(Err(Refused::Unavailable));
@@ -208,7 +254,9 @@ impl Position {
     }
 
     /// Takes out of the share what was used and what it gives back, and says so.
-    pub(super) fn report(&mut self, moment: Moment<'_>, Amount { used, at }: Amount, mode: Mode) -> Report {
+    pub(super) fn report(&mut self, moment: Moment<'_>, settled: Settled, mode: Mode) -> Report {
+        let Amount { used, at } = settled.counted;
+        self.reporting = settled.total;
         let (purse, now) = (&self.purse, moment.now);
         let standing = self.standing(moment);
         (self.is_in_flight, self.is_changed, self.reported_at) = (true, false, now);
@@ -228,7 +276,8 @@ impl Position {
         let needed = amounts().fold(0, u64::saturating_add);
 
         let largest = amounts().map(|amount| amount.max(1)).fold(purse.largest.swap(0, SeqCst), u64::max);
-        let reserved = self.held.saturating_add_signed(-purse.spare.load(SeqCst));
+        let expired = settled.total - used;
+        let reserved = self.held.saturating_add_signed(-purse.spare.load(SeqCst)).saturating_sub(expired);
         if largest > 0 || reserved > 0 {
             self.active_at = now;
         }
@@ -259,7 +308,7 @@ impl Position {
         purse.spare_min.store(0, SeqCst);
         let (Ok(before) | Err(before)) = purse.spare.fetch_update(SeqCst, SeqCst, |spare| Some(trimmed(spare)));
         // Debt is added to the share here, and leaves it with what was used.
-        self.held = self.held.saturating_add_signed(trimmed(before) - before).saturating_sub(used);
+        self.held = self.held.saturating_add_signed(trimmed(before) - before).saturating_sub(settled.total);
         Report {
             name: self.terms.name.clone(),
             limit: self.key.limit,
@@ -285,7 +334,7 @@ impl Position {
         let valid_until = if is_open { sent_at + validity_ns(self.terms.name.window) } else { 0 };
         (self.is_in_flight, self.fresh_until) = (false, now + FRESH_NS);
         self.held += answer.granted + answer.refill;
-        self.unreported = self.unreported.saturating_sub(report.used);
+        self.unreported = self.unreported.saturating_sub(std::mem::take(&mut self.reporting));
         purse.unspent.store(standing.unspent.unwrap_or(0).saturating_sub(self.unreported).cast_signed(), SeqCst);
         purse.elsewhere.store(u64::try_from(standing.free + standing.idle).unwrap_or(0), SeqCst);
         let (spare, free) = (report.spare + answer.refill, u64::try_from(standing.free).unwrap_or(0));

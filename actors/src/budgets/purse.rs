@@ -106,6 +106,14 @@ impl Purse {
         }
     }
 
+    /// Reserves from the node's part, of which `free` remains beside this. What the spare lacks is debt.
+    pub(super) fn overdraw(self: &Arc<Self>, amount: u64, free: u64, now: u64) -> Hold {
+        let spare = self.spare.fetch_sub(amount.cast_signed(), SeqCst) - amount.cast_signed();
+        self.elsewhere.store(free.saturating_add_signed(-spare), SeqCst);
+        self.tell(true);
+        self.hold(amount, now)
+    }
+
     /// Whether the spare is out of its bounds.
     pub(super) fn is_unbalanced(&self) -> bool {
         !u64::try_from(self.spare.load(SeqCst)).is_ok_and(|spare| spare <= self.spare_max.load(SeqCst))

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use octelium_consensus::state::budgets::{Accounts, BudgetRequest, InjectedBug, REPORTS_MAX, Report};
+use octelium_consensus::state::budgets::{ABANDONED, Accounts, BudgetRequest, InjectedBug, REPORTS_MAX, Report};
 
 use super::{
     Key,
     backlog::{Backlog, Batch, Charge, Record, Spending},
+    tally::Tally,
 };
 
 /// Requests that the former start never sent are numbered from here. A lower number that its journal doesn't know shows that
@@ -34,15 +35,19 @@ pub struct Recovery {
     node: u64,
     batches: BTreeMap<u64, Batch>,
     is_rebooted: bool,
-    /// Whether the journal has every call that was admitted under a ceiling. If not, those shares stay held.
+    /// Whether the journal has all its records.
     pub is_complete: bool,
+    /// Whether it has every call that was admitted under a ceiling. If not, those shares stay held.
+    covers_ceilings: bool,
 }
 
 impl Recovery {
-    /// `accounts` must include all that was committed when this process started.
+    /// For [`Self::next`], `accounts` must include all that was committed when this process started.
     pub fn new(journal: Journal, node: u64, accounts: &Accounts) -> Self {
         let Journal { sender, records, is_torn, is_rebooted } = journal;
-        let has_end = !is_torn && records.last().is_some_and(|last| last.is_closed || !is_rebooted);
+        let last = records.last().filter(|_| !is_torn);
+        let has_end = last.is_some_and(|last| last.is_closed || !is_rebooted);
+        let promises_flush = last.is_some_and(|last| last.promises_flush);
         let mut backlog = Backlog::default();
         records.into_iter().for_each(|record| backlog.replay(record));
         let applied = accounts.receipt(sender).map(|receipt| receipt.sequence);
@@ -51,20 +56,38 @@ impl Recovery {
         if accounts.injected_bug() == Some(InjectedBug::ForgetUnsent) {
             backlog.batches.split_off(&(backlog.sent + 1));
         }
-        if applied.is_none() && (backlog.applied > 0 || accounts.forgets_senders()) {
-            // The log can no longer tell what it has had.
+        // The log can no longer tell what it has had.
+        let is_forgotten = applied.is_none() && (backlog.applied > 0 || accounts.forgets_senders());
+        if is_forgotten {
             backlog.confirm(if is_complete { backlog.sent } else { backlog.last() });
         }
         // Otherwise the calls that seem to be in flight may have been charged.
-        if is_complete {
+        let knows_all_requests = is_complete || !is_forgotten && applied <= Some(backlog.sent);
+        if knows_all_requests {
             for Spending { charges, rows } in std::mem::take(&mut backlog.estimates).into_values() {
                 charges.into_iter().for_each(|charge| backlog.charge(charge));
                 rows.into_iter().for_each(|row| backlog.count(row));
             }
+        }
+        // An incomplete journal keeps the numbers, so that the log takes either its request or one that arrives late.
+        if is_complete {
             let unsent = backlog.batches.split_off(&(backlog.sent + 1));
             backlog.batches.extend((UNSENT + 1..).zip(unsent.into_values()));
         }
-        Self { sender, node, batches: backlog.batches, is_rebooted, is_complete }
+        let covers_ceilings = is_complete || knows_all_requests && promises_flush;
+        Self { sender, node, batches: backlog.batches, is_rebooted, is_complete, covers_ceilings }
+    }
+
+    /// What it will add to the key's account in `accounts`.
+    pub(super) fn unreported(&self, key: Key, accounts: &Accounts, now: u64) -> u64 {
+        let applied = accounts.receipt(self.sender).map_or(0, |receipt| receipt.sequence);
+        let batches = self.batches.range(applied + 1..);
+        batches.map(|(_, batch)| batch.counted(key, self.own_time(now))).fold(0, u64::saturating_add)
+    }
+
+    /// The time by the journal's clock. After a reboot, nothing is known to have aged.
+    fn own_time(&self, now: u64) -> u64 {
+        if self.is_rebooted { 0 } else { now }
     }
 
     /// The request to send, until `accounts` show it. `None` if the journal can be deleted.
@@ -72,15 +95,17 @@ impl Recovery {
         let (sender, node) = (self.sender, Some(self.node));
         let applied = accounts.receipt(sender).map_or(0, |receipt| receipt.sequence);
         if let Some((&sequence, batch)) = self.batches.range(applied + 1..).next() {
-            let reports = batch.charges.iter().map(|(key, charge)| self.report(accounts, key, charge, now)).collect();
+            let reports = batch.charges.iter().map(|(key, tally)| self.report(accounts, key, tally, now)).collect();
             return Some(BudgetRequest { sender, sequence, at: 0, reports, node, rows: batch.rows() });
         }
         if accounts.injected_bug() == Some(InjectedBug::NoHandBack) {
             return None;
         }
         let shares = accounts.iter().flat_map(|(_, account)| account.shares.iter().map(move |share| (account, share)));
-        let reports: Vec<Report> = shares
-            .filter(|(_, share)| share.sender == sender && (self.is_complete || share.lapses))
+        let own: Vec<_> = shares.filter(|(_, share)| share.sender == sender).collect();
+        let reports: Vec<Report> = own
+            .iter()
+            .filter(|(_, share)| self.covers_ceilings || share.lapses)
             .take(REPORTS_MAX)
             // As a ceiling, so that it makes no other share lapse.
             .map(|(account, share)| Report {
@@ -90,16 +115,32 @@ impl Recovery {
                 ..Report::default()
             })
             .collect();
-        let sequence = applied.max(if self.is_complete { UNSENT } else { 0 }) + 1;
-        (!reports.is_empty()).then(|| BudgetRequest { sender, sequence, at: 0, reports, node, rows: Vec::new() })
+        let next = applied.max(if self.is_complete { UNSENT } else { 0 }) + 1;
+        let sequence = if reports.is_empty() { ABANDONED } else { next };
+        (!own.is_empty() && sequence > applied).then(|| BudgetRequest {
+            sender,
+            sequence,
+            at: 0,
+            reports,
+            node,
+            rows: Vec::new(),
+        })
     }
 
-    fn report(&self, accounts: &Accounts, key: &Key, charge: &Charge, now: u64) -> Report {
-        let Charge { name, limit, is_ceiling, used, at } = charge.clone();
+    fn report(&self, accounts: &Accounts, key: &Key, tally: &Tally, now: u64) -> Report {
+        let Charge { name, limit, is_ceiling, used, at } = tally.total.clone();
         let mut shares = accounts.get(&key.id).into_iter().flat_map(|account| &account.shares);
         let held =
             shares.find(|share| (share.sender, share.limit) == (self.sender, limit)).map_or(0, |share| share.held);
-        let age = if self.is_rebooted { 0 } else { now.saturating_sub(at) };
-        Report { name, limit, is_ceiling, used, age, kept: held.saturating_sub(used), ..Report::default() }
+        let (now, kept) = (self.own_time(now), held.saturating_sub(used));
+        Report {
+            name,
+            limit,
+            is_ceiling,
+            used: tally.counted(now),
+            age: now.saturating_sub(at),
+            kept,
+            ..Report::default()
+        }
     }
 }

@@ -31,7 +31,7 @@ fn monthly(limit: u64) -> Budget {
         period,
         is_local: false,
         is_ceiling: true,
-        allows_unavailable: false,
+        on_unavailable: OnUnavailable::Deny,
         warn_at: Box::new([50]),
     }
 }
@@ -85,7 +85,7 @@ async fn a_refund_is_there_for_the_next_request() {
         let first = node.reserve(&budget, 11_000).await.unwrap();
         assert_eq!((first.remaining(), first.reset()), (9_000, MINUTE));
         let refused = node.reserve(&budget, 11_000).await.unwrap_err();
-        assert_eq!(refused, Refused::Held { left: 20_000 });
+        assert_eq!(refused, Refused::Held { left: 20_000, is_stranded: false });
         first.settle(1_100);
         let mut second = node.reserve(&budget, 11_000).await.unwrap();
         second.shrink(10_000);
@@ -201,6 +201,28 @@ fn a_new_ceiling_admits_nothing_from_a_share_that_can_lapse() {
     accounts.apply(&request.unwrap(), later);
     holder.poll(&accounts, later, later);
     assert!(second.try_answer().unwrap().is_ok());
+}
+
+#[test]
+fn an_hour_without_a_quorum_fits_one_small_record_and_each_window_has_its_part() {
+    const SECOND: u64 = 1_000_000_000;
+    let (budgets, accounts, service_uid) = (Budgets::default(), Accounts::default(), &"ai".into());
+    let (period, on_unavailable) = (Period::Window(MINUTE), OnUnavailable::Local);
+    let budget = Budget { period, on_unavailable, is_ceiling: false, ..monthly(90) };
+    let claim = Claim { service_uid, service_name: "ai", revision: 1, key: "k", unix_nanos: 0, least: 1, most: 1 };
+    let (mut holder, mut admitted, began) = (holder::Holder::new(&budgets, 1, 1), Vec::new(), boot_time_ns());
+    let outage = Outage { members: 3, confirmed_at: began, age_max: 60 * MINUTE };
+    for second in 0..3_700 {
+        let mut ticket = budgets.enqueue(&budget, &claim, Duration::ZERO, Owner::default()).unwrap();
+        holder.set_outage(Some(outage), 0, began + second * SECOND);
+        holder.poll(&accounts, 0, began + second * SECOND);
+        if ticket.try_answer().unwrap().is_ok() {
+            admitted.push(second);
+        }
+    }
+    assert!(admitted.windows(31).all(|calls| calls[30] - calls[0] >= 60));
+    assert!(admitted.len() > 1_600 && admitted.last() <= Some(&3_600), "{}", admitted.len());
+    assert!(prost::Message::encoded_len(&holder.checkpoint()) < 2_000);
 }
 
 #[test]

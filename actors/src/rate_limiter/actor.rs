@@ -6,14 +6,18 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::{LeaseRequest, Outcome, Replica, boot_time_ns};
+use octelium_consensus::{Freshness, LeaseRequest, Level, Outcome, Replica, boot_time_ns};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, rpc::CallResult};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
 use super::{
+    LOOK_EVERY,
     counters::LocalCounters,
     leases::{GATHER_NS, Leases},
+    nanos,
+    outage::Detector,
+    parts::file::PartsFile,
 };
 use crate::StateFeed;
 
@@ -34,6 +38,8 @@ pub enum Msg {
     Wake(RpcReplyPort<()>),
     /// The time for which the actor set its alarm has come.
     Tick,
+    /// It is time to look at the quorum and at this node's parts.
+    Look,
     /// The outcome of a lease request.
     Answered {
         /// Its number.
@@ -72,6 +78,10 @@ pub struct Args {
     pub replica: Replica,
     /// The node's counters.
     pub counters: Arc<LocalCounters>,
+    /// Tells whether there is a quorum.
+    pub freshness: Freshness,
+    /// Without it, a restart renews the node's parts.
+    pub parts_file: Option<Arc<PartsFile>>,
 }
 
 /// The actor.
@@ -97,6 +107,11 @@ pub struct OwnState {
     alarm: Option<(u64, Alarm)>,
     /// Answered once the log knows that no lease is held any more.
     release_reply: Option<RpcReplyPort<()>>,
+    outage: Detector,
+    members: usize,
+    /// Whether parts wait for tokens.
+    is_paying: bool,
+    tasks: JoinSet<()>,
 }
 
 impl Actor for RateLimiterActor {
@@ -107,7 +122,24 @@ impl Actor for RateLimiterActor {
     async fn pre_start(&self, _: ActorRef<Msg>, args: Args) -> Result<OwnState, ActorProcessingErr> {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         let leases = Leases::new(args.counters.clone(), args.replica.node_id(), high ^ low);
-        Ok(OwnState {
+        let stored = args.feed.borrow().clone();
+        let members = args.replica.known_members().len();
+        // What was spent before a restart has aged since, unless nobody knows for how long.
+        let now = boot_time_ns();
+        args.counters.parts.follow(
+            stored.grants(),
+            members,
+            now.checked_sub(nanos(args.freshness.age())).unwrap_or(now),
+        );
+        let mut tasks = JoinSet::new();
+        if let Some(file) = args.parts_file.clone() {
+            tasks.spawn(file.keep());
+        }
+        let state = OwnState {
+            outage: Detector::new(args.freshness.clone(), stored.index()),
+            members,
+            is_paying: false,
+            tasks,
             args,
             leases,
             requests: 0,
@@ -118,13 +150,16 @@ impl Actor for RateLimiterActor {
             swept_at: boot_time_ns(),
             alarm: None,
             release_reply: None,
-        })
+        };
+        state.publish();
+        Ok(state)
     }
 
     async fn post_start(&self, myself: ActorRef<Msg>, state: &mut OwnState) -> Result<(), ActorProcessingErr> {
         crate::follow::start(myself.clone(), state.args.feed.clone(), Msg::Follow);
         wake(myself.clone(), state.args.counters.clone());
         state.arm(&myself);
+        myself.send_after(LOOK_EVERY, || Msg::Look);
         Ok(())
     }
 
@@ -142,9 +177,16 @@ impl Actor for RateLimiterActor {
                 state.alarm = None;
                 state.tick(&myself);
             }
+            Msg::Look => {
+                // The task that saves the parts ends only by a panic.
+                state.tasks.try_join_next().transpose()?;
+                state.look();
+                myself.send_after(LOOK_EVERY, || Msg::Look);
+            }
             // The request may have timed out here meanwhile. Its leases are in the state all the same.
             Msg::Answered { applied: true, .. } => {
                 state.args.counters.last_request_failed.store(false, Relaxed);
+                state.args.counters.is_late.store(false, Relaxed);
                 state.absorb();
             }
             Msg::Answered { sequence, applied: false } => {
@@ -164,26 +206,41 @@ impl Actor for RateLimiterActor {
             #[cfg(test)]
             Msg::Fail => return Err("asked to fail".into()),
         }
-        if state.leases.has_released_all()
+        if (state.leases.has_released_all() || state.args.counters.is_cut_off())
             && let Some(reply) = state.release_reply.take()
         {
             reply.send(()).ok(); // as above
         }
         state.arm(&myself);
-        state.count();
+        state.publish();
         Ok(())
     }
 
     async fn post_stop(&self, _: ActorRef<Msg>, state: &mut OwnState) -> Result<(), ActorProcessingErr> {
         // No answer can come any more: waiting requests don't extend their wait.
         state.args.counters.last_request_failed.store(true, Relaxed);
+        state.tasks.shutdown().await;
         Ok(())
     }
 }
 
 impl OwnState {
-    /// Updates the metric of held leases.
-    fn count(&self) {
+    fn look(&mut self) {
+        let (newest, now) = (self.args.feed.borrow().clone(), boot_time_ns());
+        self.members = self.args.replica.known_members().len();
+        self.outage.look();
+        self.args.counters.parts.follow(newest.grants(), self.members, now);
+        self.pay(now);
+    }
+
+    fn pay(&mut self, now: u64) {
+        self.is_paying = self.release_reply.is_none() && self.leases.pay(now);
+    }
+
+    /// Updates what requests and metrics read.
+    fn publish(&self) {
+        // A lone node is its own quorum, however slow.
+        self.args.counters.is_cut_off.store(self.members > 1 && self.outage.is_cut_off(), Relaxed);
         let metrics = &self.args.counters.metrics;
         metrics.leases.store(self.leases.held() as u64, Relaxed);
     }
@@ -192,7 +249,14 @@ impl OwnState {
     fn absorb(&mut self) -> u64 {
         let newest = self.args.feed.borrow_and_update().clone();
         let now = boot_time_ns();
+        self.outage.applied(newest.index());
+        if self.args.counters.parts.is_active() {
+            self.args.counters.parts.follow(newest.grants(), self.members, now);
+        }
         self.leases.absorb(newest.grants(), now);
+        if self.is_paying {
+            self.pay(now);
+        }
         self.woken |= self.gathers_until.is_some() && !self.leases.may_gather(now);
         newest.index()
     }
@@ -258,16 +322,19 @@ impl OwnState {
     }
 }
 
-fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
-}
-
 /// Proposes a lease request and tells the actor its outcome.
-fn send(actor: ActorRef<Msg>, replica: Replica, request: LeaseRequest) {
+fn send(actor: ActorRef<Msg>, replica: Replica, mut request: LeaseRequest) {
     let sequence = request.sequence;
     #[allow(clippy::disallowed_methods, reason = "ends with its answer, after two seconds at the latest")]
     tokio::spawn(async move {
-        let asked = tokio::time::timeout(ANSWER_WITHIN, replica.request_leases(request)).await;
+        let asking = async {
+            // An older member would ignore them, and its state would differ.
+            if !request.refunds.is_empty() && !Box::pin(replica.try_require(Level::MEMBERS)).await? {
+                request.refunds.clear();
+            }
+            replica.request_leases(request).await
+        };
+        let asked = tokio::time::timeout(ANSWER_WITHIN, asking).await;
         let applied = matches!(asked, Ok(Ok(Outcome::Applied { .. })));
         if let Ok(Err(error)) = asked {
             tracing::debug!(%error, "an ask for rate limits failed");

@@ -7,7 +7,7 @@ use std::sync::{
 
 use arc_swap::ArcSwapOption;
 
-use super::{CounterId, CounterName, Owner, Rule};
+use super::{CounterId, CounterName, Owner, Rule, Token};
 
 /// A lease as its holder has it: tokens that this node may spend until a moment of its own clock.
 pub struct LocalLease {
@@ -17,6 +17,8 @@ pub struct LocalLease {
     pub until: u64,
     /// The tokens that it had at first.
     pub granted: u32,
+    /// The log time of its grant.
+    pub(super) given_at: u64,
     left: AtomicU32,
     /// How many of them were reported as spent. Only the holder of leases reads and writes this.
     reported: AtomicU32,
@@ -25,7 +27,7 @@ pub struct LocalLease {
 impl LocalLease {
     /// A fresh lease.
     pub fn new(id: u64, until: u64, granted: u32) -> Self {
-        Self { id, until, granted, left: AtomicU32::new(granted), reported: AtomicU32::new(0) }
+        Self { id, until, granted, given_at: 0, left: AtomicU32::new(granted), reported: AtomicU32::new(0) }
     }
 
     /// Takes one token. The request counts as admitted at this moment, which is before `until` and before any [`Self::stop`].
@@ -80,6 +82,7 @@ pub(super) struct Taken {
     pub left: u64,
     /// The holder of leases should ask for more.
     pub is_low: bool,
+    pub token: Token,
 }
 
 /// What this node knows of one counter of a strict limit, shared by the request path and the holder of leases. There may be a million
@@ -185,9 +188,8 @@ impl LocalCounter {
             }
         }
         // The oldest lease expires first.
-        if !listed(leases).any(|lease| now < lease.until && lease.take(clock)) {
-            return None;
-        }
+        let spent = listed(leases).find(|lease| now < lease.until && lease.take(clock))?;
+        let token = Token::Leased { lease: spent.id, given_at: spent.given_at };
         let soon = now.saturating_add(u64::from(self.renew_us.load(Relaxed)) * 1_000);
         let (mut left, mut lasting) = (u64::from(first.unleased), 0);
         for lease in listed(leases) {
@@ -195,7 +197,17 @@ impl LocalCounter {
             left += its;
             lasting += if soon < lease.until { its } else { 0 };
         }
-        Some(Taken { left, is_low: lasting <= self.low_water.load(Relaxed).into() })
+        Some(Taken { left, is_low: lasting <= self.low_water.load(Relaxed).into(), token })
+    }
+
+    /// Takes up to `wanted` tokens that no request waits for, and returns how many.
+    pub(super) fn take_spare(&self, wanted: u64, now: u64) -> u64 {
+        let wanted = wanted.min(self.left(now).saturating_sub(self.waiting().into()));
+        self.leases().iter().filter(|lease| now < lease.until).fold(0, |taken, lease| {
+            let rest = u32::try_from(wanted - taken).unwrap_or(u32::MAX);
+            let before = lease.left.fetch_update(SeqCst, SeqCst, |left| Some(left.saturating_sub(rest)));
+            taken + u64::from(before.unwrap_or(0).min(rest))
+        })
     }
 
     /// For how long the cluster can grant nothing; `None` if it may have something now.
@@ -342,13 +354,13 @@ mod tests {
         let counter = counter();
         counter.set_low_water(1, 20_000);
         counter.add(Arc::new(LocalLease::new(1, 100_000, 4)));
-        let taken = |left, is_low| Some(Taken { left, is_low });
-        assert_eq!(counter.take(&|| 79_999, false), taken(3, false));
-        assert_eq!(counter.take(&|| 80_000, false), taken(2, true));
+        let taken = |lease, left, is_low| Some(Taken { left, is_low, token: Token::Leased { lease, given_at: 0 } });
+        assert_eq!(counter.take(&|| 79_999, false), taken(1, 3, false));
+        assert_eq!(counter.take(&|| 80_000, false), taken(1, 2, true));
         counter.add(Arc::new(LocalLease::new(2, 200_000, 3)));
-        assert_eq!(counter.take(&|| 81_000, false), taken(4, false));
-        assert_eq!(counter.take(&|| 100_000, false), taken(3, false), "of the second lease");
-        assert_eq!(counter.take(&|| 101_000, false), taken(2, true));
+        assert_eq!(counter.take(&|| 81_000, false), taken(1, 4, false));
+        assert_eq!(counter.take(&|| 100_000, false), taken(2, 3, false), "of the second lease");
+        assert_eq!(counter.take(&|| 101_000, false), taken(2, 2, true));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Borrow,
+    collections::BTreeMap,
     hash::{Hash, Hasher},
     num::NonZeroUsize,
     sync::{
@@ -16,10 +17,12 @@ use std::{
 };
 
 use hashbrown::{DefaultHashBuilder, HashMap};
+use octelium_consensus::command::LeaseRefund;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use super::{Admission, CounterId, CounterName, Rule, SpendError, counter::LocalCounter, shares::Shares};
+use super::{Admission, CounterId, CounterName, Rule, SpendError, counter::LocalCounter, parts::Parts, shares::Shares};
 
 /// The length of the queue of counters that need tokens. If it is full, a later request of the counter queues it.
 const QUEUE_MAX: usize = 65_536;
@@ -73,6 +76,14 @@ pub struct LocalCounters {
     is_gathering: AtomicBool,
     /// The last lease request wasn't committed, or the actor that sends them has ended.
     pub(super) last_request_failed: AtomicBool,
+    /// A request has waited in vain, and the log hasn't answered since.
+    pub(super) is_late: AtomicBool,
+    /// The node has no quorum, so no request waits.
+    pub(super) is_cut_off: AtomicBool,
+    /// Those that aren't sent yet, by counter and lease.
+    pub(super) refunds: Mutex<BTreeMap<(CounterId, u64), LeaseRefund>>,
+    /// What limits with `onUnavailable: LOCAL` have admitted without tokens.
+    pub parts: Arc<Parts>,
     /// Requests that were refused because there are too many counters or waiting requests.
     pub(super) rejected_at_capacity: AtomicU64,
     pub(super) metrics: Metrics,
@@ -165,6 +176,10 @@ impl LocalCounters {
             wake: Notify::new(),
             is_gathering: AtomicBool::new(false),
             last_request_failed: AtomicBool::new(false),
+            is_late: AtomicBool::new(false),
+            is_cut_off: AtomicBool::new(false),
+            refunds: Mutex::default(),
+            parts: Arc::default(),
             rejected_at_capacity: AtomicU64::new(0),
             metrics: Metrics::default(),
         }
@@ -183,6 +198,16 @@ impl LocalCounters {
     /// The counters that wait for the holder of leases to look at them.
     pub fn backlog(&self) -> usize {
         QUEUE_MAX - self.queue.capacity()
+    }
+
+    /// How full its pools are.
+    pub fn occupancy(&self) -> Vec<Occupancy> {
+        vec![
+            Occupancy::new("rate_limit_counters", WhenFull::Refuse, self.len(), self.counters_max),
+            Occupancy::new("rate_limit_waiters", WhenFull::Refuse, self.waiters.load(Relaxed), self.waiters_max),
+            Occupancy::new("rate_limit_queue", WhenFull::Wait, self.backlog(), QUEUE_MAX),
+            self.parts.occupancy(),
+        ]
     }
 
     /// How many counters there are.
@@ -269,7 +294,26 @@ impl LocalCounters {
         }
         let remaining = taken.left.min(counter.limit().saturating_sub(1));
         let empty_for = if remaining == 0 { counter.empty_for(clock()) } else { None };
-        Some(Admission { remaining, reset: Duration::from_nanos(empty_for.unwrap_or(counter.window)) })
+        Some(Admission {
+            remaining,
+            reset: Duration::from_nanos(empty_for.unwrap_or(counter.window)),
+            token: taken.token,
+        })
+    }
+
+    /// Has the next lease request give a token back.
+    pub(super) fn refund(&self, id: CounterId, lease: u64, given_at: u64) {
+        let mut refunds = self.refunds.lock();
+        let Some(counter) = self.get(&id).filter(|_| refunds.len() < QUEUE_MAX) else { return };
+        refunds.entry((id, lease)).or_insert(LeaseRefund { counter: id.0, lease, given_at, tokens: 0 }).tokens += 1;
+        // The caller's next request waits for that token.
+        counter.empty_until.store(0, Relaxed);
+        self.wake.notify_one();
+    }
+
+    /// Whether the node has no quorum.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Relaxed)
     }
 
     /// Why a request that finds no token is refused without a wait; `None` if it may wait for one.

@@ -8,6 +8,7 @@ use std::{
 
 use octelium_consensus::{
     LeaseDemand, LeaseReport, LeaseRequest,
+    command::LeaseRefund,
     state::grants::{DEMANDS_MAX, Grants, Lease, LeaseClass, REPORTS_MAX, validity_ns},
 };
 
@@ -15,6 +16,7 @@ use super::{
     CounterId,
     counter::{LocalCounter, LocalLease},
     counters::LocalCounters,
+    parts::Payment,
 };
 
 /// Lease requests whose sending time is kept. A lease that answers an older one counts as expired.
@@ -54,6 +56,8 @@ pub struct Leases {
     seen: u64,
     /// How many resets of counters were seen.
     resets: u64,
+    /// The log time up to which refunds were seen.
+    log_time: u64,
     /// The counters of all leases, by the expiry and id of the lease.
     held: BTreeMap<(u64, u64), Arc<LocalCounter>>,
     /// The counters of short leases, by the time of the next report and the id of the lease. Some of these leases may be over.
@@ -62,6 +66,8 @@ pub struct Leases {
     /// The closing leases that the request in flight doesn't report.
     unsent: BTreeSet<u64>,
     wanted: BTreeMap<CounterId, Arc<LocalCounter>>,
+    /// The tokens that wanted counters need for [`Self::pay`].
+    debts: BTreeMap<CounterId, u64>,
     /// When the last lease expires whose renewal and report can't wait.
     urgent_until: u64,
     /// Counters that count as empty only because a node hasn't answered a recall in time.
@@ -107,11 +113,13 @@ impl Leases {
             returned: Vec::new(),
             seen: 0,
             resets: 0,
+            log_time: 0,
             held: BTreeMap::new(),
             report_at: BTreeMap::new(),
             closing: BTreeMap::new(),
             unsent: BTreeSet::new(),
             wanted: BTreeMap::new(),
+            debts: BTreeMap::new(),
             urgent_until: 0,
             overdue: BTreeMap::new(),
             #[cfg(feature = "planted")]
@@ -143,7 +151,7 @@ impl Leases {
 
     /// Whether there is something to send now.
     pub fn is_busy(&self) -> bool {
-        !self.wanted.is_empty() || !self.unsent.is_empty()
+        !self.wanted.is_empty() || !self.unsent.is_empty() || !self.counters.refunds.lock().is_empty()
     }
 
     /// Whether renewals and reports can wait for [`GATHER_NS`]: all leases last far longer, and their limits are far from reached.
@@ -167,14 +175,16 @@ impl Leases {
             && let Some((_, counter)) = self.wanted.pop_first()
         {
             self.settle(&counter, &mut reports);
-            if let Some(demand) = demand(&counter, grants, self.answer_ns, now) {
+            let debt = self.debts.remove(&counter.id).unwrap_or(0);
+            if let Some(demand) = demand(&counter, debt, grants, self.answer_ns, now) {
                 demands.push(demand);
                 self.asked.push(counter);
             }
         }
         reports.truncate(REPORTS_MAX);
         self.close_into(&mut reports, now);
-        if demands.is_empty() && reports.is_empty() {
+        let refunds = self.refunds(&mut reports);
+        if demands.is_empty() && reports.is_empty() && refunds.is_empty() {
             return None;
         }
         self.sequence += 1;
@@ -190,6 +200,38 @@ impl Leases {
             at: 0,
             demands,
             reports,
+            refunds,
+        })
+    }
+
+    /// Takes the refunds to send, and adds the reports without which the log would take other requests' tokens for them.
+    fn refunds(&self, reports: &mut Vec<LeaseReport>) -> Vec<LeaseRefund> {
+        let (mut unsent, mut refunds) = (self.counters.refunds.lock(), Vec::new());
+        while reports.len().max(refunds.len()) < REPORTS_MAX
+            && let Some(((id, lease), refund)) = unsent.pop_first()
+        {
+            let held = self.counters.get(&id).and_then(|counter| counter.lease(lease)).map(|held| held.spent());
+            let spent = held.or_else(|| self.closing.get(&lease).map(|closing| closing.spent));
+            reports.extend(spent.map(|spent| LeaseReport { counter: id.0, lease, spent: spent.into(), done: false }));
+            refunds.push(refund);
+        }
+        refunds
+    }
+
+    /// Spends tokens for the requests that this node's parts have admitted, and asks for those that are missing. Returns whether it
+    /// waits for any.
+    pub fn pay(&mut self, now: u64) -> bool {
+        let Self { counters, wanted, debts, .. } = self;
+        counters.parts.settle(now, |id, rule, debt| {
+            let counter = (!counters.is_cut_off()).then(|| counters.counter(id, rule, &|| now, || None));
+            let Some(counter) = counter.flatten() else { return Payment::default() };
+            let tokens = counter.take_spare(debt, now);
+            let expects_more = tokens < debt && counter.empty_for(now).is_none();
+            if tokens > 0 || expects_more {
+                debts.insert(id, debt - tokens);
+                wanted.insert(id, counter);
+            }
+            Payment { tokens, expects_more }
         })
     }
 
@@ -319,6 +361,11 @@ impl Leases {
             self.resets = grants.resets();
             self.counters.forget_exhausted();
         }
+        for digest in grants.refunded_after(std::mem::replace(&mut self.log_time, grants.log_time())) {
+            if let Some(counter) = self.counters.get(&CounterId::from_digest(digest)) {
+                counter.empty_until.store(0, Relaxed);
+            }
+        }
         self.overdue.retain(|id, counter| {
             if grants.availability(&id.0, grants.log_time()).is_none_or(|availability| availability.free > 0) {
                 counter.empty_until.store(0, Relaxed);
@@ -367,7 +414,9 @@ impl Leases {
         if self.held.contains_key(&(until, granted.id)) {
             return; // its counter was in two requests
         }
-        counter.add_granted(Arc::new(LocalLease::new(granted.id, until, granted.granted)), free);
+        let mut lease = LocalLease::new(granted.id, until, granted.granted);
+        lease.given_at = granted.given_at;
+        counter.add_granted(Arc::new(lease), free);
         self.counters.wake_some(&counter, granted.granted);
         if granted.class == LeaseClass::Short {
             self.report_at.insert((now + report_every(counter.window), granted.id), Arc::clone(&counter));
@@ -402,7 +451,10 @@ impl Leases {
             let left = counter.left(now);
             let empty =
                 availability.filter(|availability| availability.free == 0 && !availability.pending && left == 0);
-            match empty.and_then(|availability| availability.back_at) {
+            // Locked to the end, so that no refund comes in between.
+            let refunds = self.counters.refunds.lock();
+            let has_refund = refunds.range((counter.id, 0)..=(counter.id, u64::MAX)).next().is_some();
+            match empty.filter(|_| !has_refund).and_then(|availability| availability.back_at) {
                 Some(back_at) => {
                     counter.empty_until.store(now.saturating_add(back_at.saturating_sub(log_time).max(1)), Relaxed);
                     self.counters.wake_all(&counter);
@@ -447,10 +499,10 @@ fn report_every(window: u64) -> u64 {
 }
 
 /// What to request of a counter; `None` if it has enough tokens, or the cluster has none. Sets when the counter is queued again.
-fn demand(counter: &LocalCounter, grants: &Grants, answer_ns: u64, now: u64) -> Option<LeaseDemand> {
+fn demand(counter: &LocalCounter, debt: u64, grants: &Grants, answer_ns: u64, now: u64) -> Option<LeaseDemand> {
     let (limit, revision) = (counter.limit(), counter.revision());
     let news = counter.tell(revision);
-    let waiting = u64::from(counter.waiting());
+    let waiting = u64::from(counter.waiting()).saturating_add(debt);
     let rate = measure(counter, now);
     // Near the limit, tokens in long leases would only be recalled.
     let free = grants.availability(&counter.id.0, grants.log_time()).map_or(limit, |availability| availability.free);

@@ -5,10 +5,11 @@ use std::{collections::VecDeque, time::Duration};
 
 use hashbrown::HashMap;
 use octelium_consensus::boot_time_ns;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_plugins::rate_limit::Pace;
 use parking_lot::Mutex;
 
-use super::{Admission, CounterId, Owner, SpendError, shares::Shares, smooth::Backlog};
+use super::{Admission, CounterId, Owner, SpendError, Token, shares::Shares, smooth::Backlog};
 
 /// Shards, each with a lock of its own, so that workers seldom wait for each other.
 const SHARDS: usize = 64;
@@ -17,7 +18,7 @@ const COUNTERS_MAX: usize = 262_144;
 /// The shortest time between two sweeps of a full shard.
 const SWEEP_EVERY_NS: u64 = 100_000_000;
 /// Admissions within one part in this many of a window share an entry.
-const PARTS: u64 = 64;
+const BATCHES: u64 = 64;
 
 /// Counters of one process.
 pub struct LocalLimits {
@@ -45,19 +46,29 @@ struct Counter {
     owner: Owner,
 }
 
+impl Counter {
+    fn counts(&self, now: u64) -> bool {
+        self.ring.counts(now) || self.backlog.counts(now)
+    }
+}
+
 /// The admissions of the last window.
 #[derive(Default)]
-struct Ring {
-    parts: VecDeque<Part>,
+pub(super) struct Ring {
+    batches: VecDeque<Batch>,
     admitted: u64,
     window_ns: u64,
 }
 
 /// Admissions close together, kept as one entry. All count until a window after the last.
-struct Part {
-    first_ns: u64,
-    last_ns: u64,
-    count: u64,
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Batch {
+    #[prost(uint64, tag = "1")]
+    pub first_ns: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_ns: u64,
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
 }
 
 impl LocalLimits {
@@ -87,6 +98,26 @@ impl LocalLimits {
     ) -> Result<Admission, SpendError> {
         // The clock is read under the lock: a request that has waited for it would look early otherwise.
         self.with_counter(counter, owner, boot_time_ns, |counter| counter.backlog.spend(pace, boot_time_ns()))
+    }
+
+    /// Gives back the admission of a request that was refused after all. Tokens of strict limits are ignored.
+    pub fn refund(&self, counter: CounterId, token: Token) {
+        let mut shard = self.shards[usize::from(counter.digest()[0]) % SHARDS].lock();
+        match (shard.counters.get_mut(&counter), token) {
+            (Some(counter), Token::Local { at }) => counter.ring.refund(at),
+            (Some(counter), Token::Smooth { until, period }) if boot_time_ns() < until => {
+                counter.backlog.refund(period)
+            }
+            _ => {}
+        }
+    }
+
+    /// How many counters are in use. Idle ones stay until their room is needed.
+    pub fn occupancy(&self) -> Occupancy {
+        let now = boot_time_ns();
+        let used = |shard: &Mutex<Shard>| shard.lock().counters.values().filter(|counter| counter.counts(now)).count();
+        let used: usize = self.shards.iter().map(used).sum();
+        Occupancy::new("per_node_rate_limit_counters", WhenFull::Refuse, used, COUNTERS_MAX)
     }
 
     fn spend_at(
@@ -121,7 +152,7 @@ impl LocalLimits {
         // A flood of new keys must not sweep each time.
         if !has_room(counters.len()) && swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
             *swept_ns = now;
-            let idle = counters.extract_if(|_, counter| !counter.ring.counts(now) && !counter.backlog.counts(now));
+            let idle = counters.extract_if(|_, counter| !counter.counts(now));
             idle.for_each(|(_, counter)| self.shares.remove(counter.owner));
         }
         if !has_room(counters.len()) {
@@ -133,35 +164,76 @@ impl LocalLimits {
 }
 
 impl Ring {
-    fn spend(&mut self, limit: u64, window: u64, now: u64) -> Result<Admission, SpendError> {
-        self.window_ns = window;
-        while let Some(part) = self.parts.front()
-            && part.last_ns.saturating_add(window) <= now
-        {
-            self.admitted -= part.count;
-            self.parts.pop_front();
+    pub(super) fn of(batches: Vec<Batch>, window_ns: u64) -> Self {
+        Self { admitted: batches.iter().map(|batch| batch.count).sum(), batches: batches.into(), window_ns }
+    }
+
+    pub(super) fn batches(&self) -> impl Iterator<Item = Batch> {
+        self.batches.iter().copied()
+    }
+
+    /// How many were admitted within the last `span`.
+    pub(super) fn within(&self, span: u64, now: u64) -> u64 {
+        self.batches().filter(|batch| batch.last_ns.saturating_add(span) > now).map(|batch| batch.count).sum()
+    }
+
+    /// Forgets the admission of this time.
+    pub(super) fn refund(&mut self, at: u64) {
+        if let Some(place) = self.batches.iter().position(|batch| (batch.first_ns..=batch.last_ns).contains(&at)) {
+            self.forget(place, 1);
         }
-        let comes_back = |parts: &VecDeque<Part>| {
-            let at = parts.front().map_or(now, |part| part.last_ns.saturating_add(window));
+    }
+
+    pub(super) fn forget_newest(&mut self, mut count: u64) {
+        while count > 0 && !self.batches.is_empty() {
+            count -= self.forget(self.batches.len() - 1, count);
+        }
+    }
+
+    /// Forgets up to `most` admissions of a batch, and returns how many.
+    fn forget(&mut self, place: usize, most: u64) -> u64 {
+        let count = self.batches[place].count.min(most);
+        self.admitted -= count;
+        self.batches[place].count -= count;
+        if self.batches[place].count == 0 {
+            self.batches.remove(place);
+        }
+        count
+    }
+
+    pub(super) fn spend(&mut self, limit: u64, window: u64, now: u64) -> Result<Admission, SpendError> {
+        self.window_ns = window;
+        while let Some(batch) = self.batches.front()
+            && batch.last_ns.saturating_add(window) <= now
+        {
+            self.admitted -= batch.count;
+            self.batches.pop_front();
+        }
+        let comes_back = |batches: &VecDeque<Batch>| {
+            let at = batches.front().map_or(now, |batch| batch.last_ns.saturating_add(window));
             Duration::from_nanos(at.saturating_sub(now))
         };
         if self.admitted >= limit {
-            return Err(SpendError::Exceeded { retry_after: comes_back(&self.parts) });
+            return Err(SpendError::Exceeded { retry_after: comes_back(&self.batches) });
         }
-        match self.parts.back_mut() {
-            Some(part) if now.saturating_sub(part.first_ns) <= window / PARTS => {
-                part.last_ns = now;
-                part.count += 1;
+        match self.batches.back_mut() {
+            Some(batch) if now.saturating_sub(batch.first_ns) <= window / BATCHES => {
+                batch.last_ns = batch.last_ns.max(now);
+                batch.count += 1;
             }
-            _ => self.parts.push_back(Part { first_ns: now, last_ns: now, count: 1 }),
+            _ => self.batches.push_back(Batch { first_ns: now, last_ns: now, count: 1 }),
         }
         self.admitted += 1;
-        Ok(Admission { remaining: limit - self.admitted, reset: comes_back(&self.parts) })
+        Ok(Admission {
+            remaining: limit - self.admitted,
+            reset: comes_back(&self.batches),
+            token: Token::Local { at: now },
+        })
     }
 
     /// Whether anything that was admitted still counts.
-    fn counts(&self, now: u64) -> bool {
-        self.parts.back().is_some_and(|part| part.last_ns.saturating_add(self.window_ns) > now)
+    pub(super) fn counts(&self, now: u64) -> bool {
+        self.batches.back().is_some_and(|batch| batch.last_ns.saturating_add(self.window_ns) > now)
     }
 }
 

@@ -12,7 +12,7 @@ use governor::{
 };
 use octelium_plugins::rate_limit::Pace;
 
-use super::{Admission, SpendError};
+use super::{Admission, SpendError, Token};
 
 /// When the admitted requests would all have passed at the steady rate, in nanoseconds.
 #[derive(Default)]
@@ -27,11 +27,20 @@ impl Backlog {
         limiter.clock().0.set(now);
         match limiter.check() {
             Ok(state) => {
-                let next = (self.0.get() - now - 1) % Nanos::from(period).as_u64() + 1;
-                Ok(Admission { remaining: state.remaining_burst_capacity().into(), reset: Duration::from_nanos(next) })
+                let (until, period) = (self.0.get(), Nanos::from(period).as_u64());
+                let next = (until - now - 1) % period + 1;
+                Ok(Admission {
+                    remaining: state.remaining_burst_capacity().into(),
+                    reset: Duration::from_nanos(next),
+                    token: Token::Smooth { until, period },
+                })
             }
             Err(early) => Err(SpendError::Exceeded { retry_after: early.wait_time_from(now.into()) }),
         }
+    }
+
+    pub(super) fn refund(&self, period: u64) {
+        self.0.set(self.0.get().saturating_sub(period));
     }
 
     /// Whether anything that was admitted still counts.
@@ -79,7 +88,7 @@ mod tests {
         let at = |milliseconds| backlog.spend(pace, milliseconds * MILLISECOND);
         assert_eq!([(); 3].map(|()| at(1_000).unwrap().remaining), [2, 1, 0]);
         assert_eq!(at(1_030), Err(SpendError::Exceeded { retry_after: Duration::from_millis(70) }));
-        assert_eq!(at(1_110), Ok(Admission { remaining: 0, reset: Duration::from_millis(90) }));
+        assert_eq!(at(1_110).map(|it| (it.remaining, it.reset)), Ok((0, Duration::from_millis(90))));
         assert!(at(1_199).is_err() && backlog.counts(1_399 * MILLISECOND) && !backlog.counts(1_400 * MILLISECOND));
         assert_eq!(at(9_000).unwrap().remaining, 2, "a pause saves no more than the burst");
     }

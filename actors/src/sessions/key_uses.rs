@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use tokio::sync::{Mutex, mpsc};
 
 /// A key's use is reported once in each period of this length.
@@ -83,6 +84,11 @@ impl KeyUses {
         let mut uses = Vec::new();
         self.receiver.lock().await.recv_many(&mut uses, count_max).await;
         uses
+    }
+
+    /// How many uses wait for the log.
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::from_free("key_uses", WhenFull::Drop, self.sender.capacity(), WAITING_MAX)
     }
 }
 

@@ -6,6 +6,7 @@ use super::{
     Claim, LEASE, Refusal,
     leader::Leader,
     local::Local,
+    part::Records,
     queue::Queue,
     wire::{Reply, Report},
 };
@@ -24,7 +25,7 @@ fn add(queue: &mut Queue, claim: Claim, ids: std::ops::Range<u64>) {
 fn served(queue: &mut Queue, running: &mut VecDeque<(u64, u64)>, count: usize) -> Vec<u64> {
     let next = |_| {
         queue.remove(running.pop_front().unwrap());
-        running.extend(queue.dispatch(true).into_iter().map(|(ticket, _)| ticket));
+        running.extend(queue.dispatch(true, &[]).into_iter().map(|(ticket, _)| ticket));
         running.back().unwrap().0
     };
     (0..count).map(next).collect()
@@ -35,7 +36,7 @@ fn payers_share_the_slots_whoever_came_first_and_priority_goes_before_both() {
     for (slots, expected) in [(1, [1, 2, 1, 2]), (4, [2, 2, 1, 1])] {
         let mut queue = Queue::default();
         add(&mut queue, claim(1, slots), 0..50);
-        let mut running = queue.dispatch(true).into_iter().map(|(ticket, _)| ticket).collect();
+        let mut running = queue.dispatch(true, &[]).into_iter().map(|(ticket, _)| ticket).collect();
         add(&mut queue, claim(2, slots), 0..10);
         assert_eq!(served(&mut queue, &mut running, 4), expected);
         add(&mut queue, Claim { priority: 1, ..claim(3, slots) }, 0..5);
@@ -47,11 +48,11 @@ fn payers_share_the_slots_whoever_came_first_and_priority_goes_before_both() {
 fn a_full_queue_drops_the_newest_call_of_whoever_has_most() {
     let (mut queue, of) = (Queue::default(), |payer| Claim { queue_max: 3, ..claim(payer, 1) });
     add(&mut queue, of(1), 0..5);
-    assert_eq!(queue.dispatch(true), [((1, 0), true), ((1, 4), false)]);
+    assert_eq!(queue.dispatch(true, &[]), [((1, 0), true), ((1, 4), false)]);
     add(&mut queue, of(2), 0..2);
-    assert_eq!(queue.dispatch(true), [((1, 3), false), ((2, 1), false)]);
+    assert_eq!(queue.dispatch(true, &[]), [((1, 3), false), ((2, 1), false)]);
     add(&mut queue, Claim { priority: -1, ..of(3) }, 0..1);
-    assert_eq!(queue.dispatch(true), [((3, 0), false)]);
+    assert_eq!(queue.dispatch(true, &[]), [((3, 0), false)]);
 }
 
 #[test]
@@ -60,15 +61,26 @@ fn a_caller_at_its_limit_blocks_nobody_and_is_limited_over_all_pools() {
     add(&mut queue, limited, 0..1);
     add(&mut queue, Claim { pool: 7, pool_max: 0, ..limited }, 1..2);
     add(&mut queue, claim(2, 2), 0..1);
-    assert_eq!(queue.dispatch(true), [((1, 0), true), ((2, 0), true)]);
+    assert_eq!(queue.dispatch(true, &[]), [((1, 0), true), ((2, 0), true)]);
     queue.remove((1, 0));
-    assert_eq!(queue.dispatch(true), [((1, 1), true)]);
+    assert_eq!(queue.dispatch(true, &[]), [((1, 1), true)]);
     [(1, 1), (2, 0)].into_iter().for_each(|ticket| queue.remove(ticket));
     assert!(queue.is_empty());
 
     add(&mut queue, Claim { priority: 1, ..limited }, 0..3);
     add(&mut queue, Claim { queue_max: 2, ..claim(2, 2) }, 0..2);
-    assert_eq!(queue.dispatch(true), [((1, 0), true), ((2, 0), true), ((1, 2), false)]);
+    assert_eq!(queue.dispatch(true, &[]), [((1, 0), true), ((2, 0), true), ((1, 2), false)]);
+}
+
+#[test]
+fn a_lone_node_grants_with_its_first_reply() {
+    let (mut local, mut leader, now) = (Local::default(), Leader::new(1, LEASE), LEASE);
+    let (decide, mut decided) = oneshot::channel();
+    local.add(claim(1, 1), decide, oneshot::channel().0, now);
+    let report = local.report(Some((0, 1))).unwrap();
+    leader.take(0, &report, || vec![0], &Records::new(), now);
+    local.apply(&report, now, &leader.reply(0, &report, LEASE, &Records::new(), now).unwrap(), now);
+    assert_eq!(decided.try_recv(), Ok(Ok(())));
 }
 
 struct Call {
@@ -130,8 +142,8 @@ fn no_schedule_of_faults_exceeds_the_limit_or_loses_a_slot() {
             let mut deliver = |from: u64, report: &Report| {
                 let (leader, confirmed) = &mut leaders[report.term as usize];
                 let leader = leader.get_or_insert_with(|| Leader::new(report.term, now));
-                leader.take(from, report, || vec![0, 1, 2], now)?;
-                leader.reply(from, report, LEASE.saturating_sub(now - *confirmed))
+                leader.take(from, report, || vec![0, 1, 2], &Records::new(), now)?;
+                leader.reply(from, report, LEASE.saturating_sub(now - *confirmed), &Records::new(), now)
             };
             let node = &mut nodes[at as usize];
             node.is_cut &= has_faults;

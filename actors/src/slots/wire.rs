@@ -31,6 +31,33 @@ pub struct Claim {
     pub priority: i64,
 }
 
+impl Claim {
+    /// The [keys](Limit::key) of its limits, each with its slots.
+    pub(super) fn limits(&self) -> [(u64, u32); 2] {
+        [
+            (Limit::Pool(self.pool).key(self.service), self.pool_max),
+            (Limit::Caller(self.caller).key(self.service), self.caller_max),
+        ]
+    }
+}
+
+/// One `maxConcurrent` of a Service.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Limit {
+    Pool(u64),
+    Caller(u64),
+}
+
+impl Limit {
+    /// Tells it from the limits of all Services.
+    pub fn key(self, service: u64) -> u64 {
+        match self {
+            Self::Pool(pool) => pool,
+            Self::Caller(caller) => !(caller ^ service),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Message)]
 pub struct Call {
     #[prost(uint64, tag = "1")]
@@ -65,6 +92,9 @@ pub struct Report {
     /// The number of the last decision that has arrived.
     #[prost(uint64, tag = "9")]
     pub heard: u64,
+    /// The last [`Reply::loan_millis`] that the node has agreed to.
+    #[prost(uint64, tag = "10")]
+    pub loan_millis: u64,
 }
 
 #[derive(Clone, Copy, Message)]
@@ -85,4 +115,16 @@ pub struct Reply {
     /// Each is repeated until the node has heard it.
     #[prost(message, repeated, tag = "2")]
     pub decisions: Vec<Decision>,
+    /// Whether the leader is too new to grant anything.
+    #[prost(bool, tag = "3")]
+    pub is_closed: bool,
+    /// Unless 0, asks the node to lend its part until a grace after this lease. It is the lease's end by the leader's clock.
+    #[prost(uint64, tag = "4")]
+    pub loan_millis: u64,
+    /// The keys of the limits for which the lease isn't renewed.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub overcommitted: Vec<u64>,
+    /// The calls that should end before that lease does, so that it is renewed for the others.
+    #[prost(uint64, repeated, tag = "6")]
+    pub surplus: Vec<u64>,
 }

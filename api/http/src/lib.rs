@@ -8,7 +8,9 @@ pub mod client;
 mod headers;
 mod interim;
 mod live;
+pub mod memory;
 mod message;
+pub mod occupancy;
 mod rejection;
 mod timeouts;
 

@@ -87,7 +87,7 @@ codes! {
     OriginDenied = "ORIGIN_DENIED", FORBIDDEN,
     /// A rate limit was exceeded.
     RateLimited = "RATE_LIMITED", TOO_MANY_REQUESTS,
-    /// A rate limit could not be checked.
+    /// A limit could not be checked. Those with `onUnavailable: LOCAL` also work without a quorum.
     RateLimitUnavailable = "RATE_LIMIT_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// A budget is used up.
     BudgetExceeded = "BUDGET_EXCEEDED", TOO_MANY_REQUESTS,
@@ -141,7 +141,7 @@ codes! {
     QueueFull = "QUEUE_FULL", TOO_MANY_REQUESTS,
     /// The call has waited too long for the model. Try again later.
     QueueTimeout = "QUEUE_TIMEOUT", TOO_MANY_REQUESTS,
-    /// The node can't reach the leader, which counts the model's calls. Try again.
+    /// The call has no slot, because nodes can't reach each other. Try again.
     QueueUnavailable = "QUEUE_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// The provider limits the rate of the gateway.
     UpstreamRateLimited = "UPSTREAM_RATE_LIMITED", TOO_MANY_REQUESTS,

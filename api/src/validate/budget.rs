@@ -45,6 +45,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     if report.count("spec.models", spec.models.len(), NAMES_MAX) {
         patterns("spec.models", &spec.models, "a model", report);
     }
+    llm::on_unavailable("spec", spec.on_unavailable(), spec.is_ceiling, report);
     llm::warn_at("spec.warnAt", &spec.warn_at, report);
     if spec.auto_delete && !matches!(Subject::of(spec), Subject::Key(_)) {
         report.add("spec.autoDelete", "needs `for.key`");

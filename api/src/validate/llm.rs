@@ -24,7 +24,9 @@ use crate::{
                 llm::{
                     ModelRoute, PassThrough, Plugin, Protocol, Translation, model_route,
                     plugin::{
-                        self, SemanticCache, TokenRateLimit, semantic_cache::scope, token_rate_limit::calendar::Every,
+                        self, SemanticCache, TokenRateLimit,
+                        semantic_cache::scope,
+                        token_rate_limit::{Estimate, calendar::Every},
                     },
                 },
             },
@@ -394,6 +396,10 @@ fn budget(path: &str, limit: &TokenRateLimit, report: &mut Report) {
     if limit.mode() == rate_limit::Mode::Smooth {
         report.add(&format!("{path}.mode"), "a budget is STRICT or LOCAL");
     }
+    on_unavailable(path, limit.on_unavailable(), limit.estimate() == Estimate::Bound, report);
+    if limit.on_unavailable() == rate_limit::OnUnavailable::Local && limit.mode() == rate_limit::Mode::Local {
+        report.add(&format!("{path}.onUnavailable"), "LOCAL has no effect with `mode: LOCAL`, which needs no quorum");
+    }
     if !limit.shared_as.is_empty() {
         report.owned_name(&format!("{path}.sharedAs"), &limit.shared_as);
     }
@@ -402,6 +408,15 @@ fn budget(path: &str, limit: &TokenRateLimit, report: &mut Report) {
     plugins::key(path, limit.key.as_ref(), report);
     let headers = limit.headers.iter().map(|header| (header.key.as_str(), header.value.as_str()));
     plugins::answer(path, 0, None, headers, report);
+}
+
+pub(super) fn on_unavailable(path: &str, chosen: rate_limit::OnUnavailable, is_ceiling: bool, report: &mut Report) {
+    if is_ceiling && chosen == rate_limit::OnUnavailable::Local {
+        report.add(
+            &format!("{path}.onUnavailable"),
+            "LOCAL could exceed a ceiling; leave it out, or use a default budget",
+        );
+    }
 }
 
 pub(super) fn warn_at(path: &str, percents: &[u32], report: &mut Report) {

@@ -144,6 +144,10 @@ fn rate_limit(path: &str, limit: &RateLimit, report: &mut Report) {
     } else if limit.burst > BURST_MAX {
         report.add(&format!("{path}.burst"), format!("is {}; at most {BURST_MAX}", limit.burst));
     }
+    let is_per_node = matches!(limit.mode(), rate_limit::Mode::Local | rate_limit::Mode::Smooth);
+    if is_per_node && limit.on_unavailable() == rate_limit::OnUnavailable::Local {
+        report.add(&format!("{path}.onUnavailable"), "leave out LOCAL: in this mode, each node always counts alone");
+    }
     key(path, limit.key.as_ref(), report);
     let body = limit.body.as_ref().map(|body| match &body.r#type {
         Some(rate_limit::body::Type::Inline(text)) => Some(Body::Inline(text)),

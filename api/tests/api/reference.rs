@@ -317,7 +317,7 @@ fn values(choices: &EnumDescriptor) -> String {
     values.fold("| Value | Description |\n|---|---|\n".to_owned(), |table, value| {
         let mark = value_not_served(choices, value.number()).map_or("", |_| UNSUPPORTED);
         let text = comment(&format!("{}.{}", choices.full_name(), value.name()));
-        format!("{table}| `{}` | {} |\n", octelium_api::descriptor::value_name(&value), cell(mark, text))
+        format!("{table}| `{}` | {} |\n", descriptor::value_name(&value), cell(mark, text))
     })
 }
 

@@ -55,6 +55,11 @@ impl Budget {
             _ => 0,
         }
     }
+
+    /// The most that can be reserved.
+    pub fn bytes_max(&self) -> usize {
+        self.max
+    }
 }
 
 /// A connection's share of a budget, until it is dropped.

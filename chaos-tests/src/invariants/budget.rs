@@ -5,10 +5,12 @@
 //! - `held`: nothing stays held once all nodes are back and idle.
 //! - `lapse`: outside a ceiling, a dead node's share is free within a minute.
 //! - `charged once` and `lost`: see [`charges`].
+//! - `part`, `age`, `served`, `both sides` and `window`: see [`parts`].
 //! - `last cent`: one call can have all that is left.
 //! - `progress`: nothing waits for ever, and nothing spins.
 
 mod charges;
+mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +66,8 @@ struct Tally {
     /// Sums over the calls that haven't left the window.
     counted: u64,
     spent: u64,
+    /// The shares and parts of the nodes that a partition has cut off.
+    isolated: Option<u64>,
 }
 
 pub struct BudgetKept {
@@ -112,11 +116,13 @@ impl BudgetKept {
     /// A call that asked for `most` has got `amount`, and is told that `unspent` are left.
     pub fn reserved(&mut self, at: u64, account: usize, most: u64, amount: u64, unspent: u64) {
         self.expire(at);
-        let Tally { limit, counted, spent } = self.accounts[account];
+        let Tally { limit, counted, spent, isolated } = self.accounts[account];
         let (sum, room) = (counted + amount, limit.saturating_sub(spent));
-        let is_within = sum <= limit || self.may_exceed;
-        self.require("ceiling", is_within, || format!("{sum} of {limit} are admitted at {at} ns"));
-        self.require("room", amount >= most.min(room), || format!("{amount} of {most} with {room} left at {at} ns"));
+        let is_within = sum <= limit + isolated.unwrap_or(0) || self.may_exceed;
+        let promise = if isolated.is_some() { "both sides" } else { "ceiling" };
+        self.require(promise, is_within, || format!("{sum} of {limit} are admitted at {at} ns"));
+        let is_whole = amount >= most.min(room) || isolated.is_some();
+        self.require("room", is_whole, || format!("{amount} of {most} with {room} left at {at} ns"));
         // A node learns what has left a window only with its next report.
         let is_told = unspent >= room || self.rules.window.is_some();
         self.require("room", is_told, || format!("a call is told of {unspent} with {room} left at {at} ns"));
@@ -179,6 +185,12 @@ impl BudgetKept {
 
     pub fn damaged_journal(&mut self, sender: u64) {
         self.starts.entry(sender).or_default().has_damaged_journal = true;
+        // Any call may have lost its settlement, and kept its estimate.
+        for number in 0..self.calls.len() {
+            if self.calls[number].sender == sender {
+                self.spend(number, self.calls[number].estimates.last().map_or(0, |(_, amount)| *amount));
+            }
+        }
     }
 
     pub fn downgraded(&mut self, sender: u64) {
@@ -208,6 +220,13 @@ impl BudgetKept {
         let needs_release = |sender| self.start(sender).has_damaged_journal && !self.lapses(sender);
         let held = held(state, |share| is_released || !needs_release(share.sender));
         self.require("held", held == 0, || format!("{held} stay held"));
+        if is_released || !self.rules.is_ceiling || self.rules.window.is_some() {
+            return;
+        }
+        let team = state.budgets().iter().find(|(_, account)| account.name.key == "0");
+        let counted = team.map_or(0, |(_, account)| account.counted(state.grants().log_time()));
+        let billed = self.accounts[0].counted;
+        self.require("ceiling", counted >= billed, || format!("{counted} are charged or held of {billed} billed"));
     }
 
     pub fn finish(self) -> Vec<String> {

@@ -44,6 +44,16 @@ impl CreditedOnce {
                 self.open.remove(&report.lease);
             }
         }
+        for refund in &request.refunds {
+            // The latest: no other choice leaves less.
+            let (spent, mut rest) = (self.spent.entry(refund.counter).or_default(), refund.tokens);
+            spent.sort_unstable();
+            for (_, tokens) in spent.iter_mut().rev() {
+                let taken = rest.min(*tokens);
+                *tokens -= taken;
+                rest -= taken;
+            }
+        }
         let seen = self.seen.entry(request.node).or_default();
         for (counter, lease) in leases_of(state, request.node, *seen) {
             *seen = lease.id;

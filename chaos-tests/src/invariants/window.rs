@@ -1,4 +1,5 @@
-//! In every span of real time that is as long as the window, at most `limit` requests are admitted, over all nodes.
+//! In every span of real time that is as long as the window, at most `limit` requests are admitted, over all nodes. With
+//! `onUnavailable: LOCAL`, each node may add its part.
 
 use std::collections::VecDeque;
 
@@ -18,8 +19,12 @@ struct Recent {
 }
 
 impl Window {
-    pub fn new(limits: &[Limit]) -> Self {
-        let recent = |limit: &Limit| Recent { limit: limit.rule.limit, window: limit.window(), times: VecDeque::new() };
+    pub fn new(limits: &[Limit], nodes: usize) -> Self {
+        let recent = |limit: &Limit| Recent {
+            limit: limit.rule.limit + nodes as u64 * limit.part(nodes),
+            window: limit.shortest_window(),
+            times: VecDeque::new(),
+        };
         Self { limits: limits.iter().map(recent).collect(), broken: Broken::default() }
     }
 

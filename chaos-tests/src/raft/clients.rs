@@ -181,7 +181,7 @@ impl Client {
             sequence: self.asked,
             at: 0,
             demands: vec![demand],
-            reports: Vec::new(),
+            ..LeaseRequest::default()
         };
         let asking = machine.spawn(async move { replica.request_leases(request).await.is_ok() });
         let is_done = matches!(timeout(PATIENCE, asking).await, Ok(Ok(true)));

@@ -75,6 +75,7 @@ fn off(world: &Shared, number: usize, loses: bool) {
     let mut world = world.lock();
     world.nodes[number].switch_off();
     let random = world.random.next();
+    world.nodes[number].boot.take_if(|_| loses);
     let lost = match loses {
         true => world.nodes[number].disk.power_fails(random),
         false => Ok(0),

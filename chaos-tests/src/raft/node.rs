@@ -4,8 +4,8 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
 use octelium_consensus::{
-    Error, Options, Peers, Replica, Start,
-    simulation::{Machine, SimulatedDisk},
+    Error, Freshness, Options, Peers, Replica, Start, boot_time_ns,
+    simulation::{Boot, InjectedBug, Machine, SimulatedDisk, at_boot_time},
 };
 use tokio::{
     task::JoinHandle,
@@ -22,6 +22,9 @@ const TRIES: usize = 1_000;
 pub struct Node {
     pub directory: PathBuf,
     pub disk: SimulatedDisk,
+    /// `None` after a power failure.
+    pub boot: Option<Boot>,
+    freshness: Freshness,
     pub machine: Option<Machine>,
     pub replica: Option<Replica>,
     pub id: u64,
@@ -37,6 +40,10 @@ pub struct Node {
 impl Node {
     pub fn is_running(&self) -> bool {
         self.machine.as_ref().is_some_and(|machine| !machine.is_off())
+    }
+
+    pub fn age(&self) -> Duration {
+        self.boot.map_or(Duration::MAX, |boot| at_boot_time(boot.time_ns(), || self.freshness.age()))
     }
 
     /// Ends its process; what it wrote stays with the system.
@@ -75,6 +82,8 @@ pub fn add(world: &Shared) -> anyhow::Result<usize> {
     world.nodes.push(Node {
         directory,
         disk,
+        boot: None,
+        freshness: Freshness::default(),
         machine: None,
         replica: None,
         id: 0,
@@ -106,10 +115,11 @@ pub async fn join(world: &Shared, new: usize, old: usize) -> bool {
 pub async fn start(world: &Shared, number: usize, start: Start) -> anyhow::Result<()> {
     for _ in 0..TRIES {
         let (machine, options) = boot(world, number, start);
-        let created = machine.spawn(async move { Replica::create(options).await }).await;
+        let bug = world.lock().bug;
+        let created = machine.spawn(create(options, bug)).await;
         match created {
-            Ok(Ok(replica)) => {
-                let readying = take(world, number, &machine, replica);
+            Ok(Ok((replica, freshness))) => {
+                let readying = take(world, number, &machine, replica, freshness);
                 if start == Start::Bootstrap {
                     readying.await.context("the founder ended")??;
                 }
@@ -133,12 +143,21 @@ pub async fn start(world: &Shared, number: usize, start: Start) -> anyhow::Resul
     Ok(())
 }
 
+async fn create(options: Options, bug: Option<InjectedBug>) -> Result<(Replica, Freshness), Error> {
+    let replica = Replica::create(options).await?;
+    let freshness = Freshness::restore(&replica);
+    if bug == Some(InjectedBug::RenewedAge) {
+        freshness.confirmed(boot_time_ns());
+    }
+    Ok((replica, freshness))
+}
+
 fn boot(world: &Shared, number: usize, start: Start) -> (Machine, Options) {
     let mut held = world.lock();
     let (random, bug) = (held.random.next(), held.bug);
     let node = &mut held.nodes[number];
     node.starts += 1;
-    let machine = Machine::new(node.disk.clone(), random, bug);
+    let machine = Machine::new(node.disk.clone(), *node.boot.get_or_insert(Boot::new(random)), random, bug);
     node.machine = Some(machine.clone());
     let peers = Peers {
         link: Arc::new(Port { world: Arc::downgrade(world), from: number }),
@@ -150,15 +169,25 @@ fn boot(world: &Shared, number: usize, start: Start) -> (Machine, Options) {
     (machine, Options { snapshot_after: 40, segment_bytes: 4_096, peers: Some(peers), start, ..directory })
 }
 
-fn take(world: &Shared, number: usize, machine: &Machine, replica: Replica) -> JoinHandle<Result<(), Error>> {
+fn take(
+    world: &Shared,
+    number: usize,
+    machine: &Machine,
+    replica: Replica,
+    freshness: Freshness,
+) -> JoinHandle<Result<(), Error>> {
     let mut world = world.lock();
     world.note(&format!("n{number} started as {:x}", replica.node_id()));
+    world.stored_state.started(number, replica.state());
     let node = &mut world.nodes[number];
     node.id = replica.node_id();
     // It may have been switched off meanwhile.
     if node.is_running() {
         node.replica = Some(replica.clone());
+        node.freshness = freshness.clone();
+        world.report.aged_starts += u64::from(world.nodes[number].age() < Duration::MAX);
     }
+    machine.spawn(freshness.keep(replica.clone()));
     machine.spawn(async move { replica.ready().await })
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     history::History,
     network::{Cut, run},
-    nodes::Nodes,
+    nodes::{Nodes, VIEW_AGE_MAX},
 };
 use crate::sim::Random;
 
@@ -286,7 +286,9 @@ async fn one(
         }
         Fault::Cut(_) | Fault::LongCut(_) | Fault::NoGossip | Fault::Slow | Fault::Lossy => {
             disturb(nodes, fault, node)?;
-            sleep(if matches!(fault, Fault::LongCut(_)) { LONG_CUT_FOR } else { a_while }).await;
+            // A node that has lent its part takes that long to get it back.
+            let long = if nodes.view_age_max > VIEW_AGE_MAX { 2 * LONG_CUT_FOR } else { LONG_CUT_FOR };
+            sleep(if matches!(fault, Fault::LongCut(_)) { long } else { a_while }).await;
             nodes.network.mend(node)?;
             return Ok(Vec::new());
         }

@@ -27,6 +27,7 @@ pub const METRICS: u16 = 9464;
 pub const VIEW_AGE_MAX: Duration = Duration::from_secs(5);
 /// The default of `votersMax`.
 const VOTERS_MAX: usize = 5;
+const CONFIRMED_WITHIN_SECONDS: f64 = 2.0;
 const START_WITHIN: Duration = Duration::from_secs(60);
 /// Room on the disk that one node can run out of.
 const DISK_BYTES: &str = "size=64m";
@@ -44,6 +45,7 @@ pub struct Nodes {
     pub upgraded: Option<usize>,
     /// Whether the upgrade is from a release before 0.4.0, which promises less about budgets and first log-ins.
     pub is_old_excused: bool,
+    pub view_age_max: Duration,
     /// More of them for each start.
     pub arguments: Vec<String>,
     directory: PathBuf,
@@ -73,6 +75,7 @@ impl Nodes {
             programs,
             upgraded: None,
             is_old_excused: false,
+            view_age_max: VIEW_AGE_MAX,
             arguments,
             directory,
             processes,
@@ -162,7 +165,7 @@ impl Nodes {
             .args(["--listen", &format!("http://{address}:{HTTP},https://{address}:{HTTPS}")])
             .args(["--cluster-listen", &format!("{address}:{CLUSTER}")])
             .args(["--metrics-listen", &format!("{address}:{METRICS}")])
-            .args(["--voter-grace", "20s", "--view-age-max", &format!("{}s", VIEW_AGE_MAX.as_secs())])
+            .args(["--voter-grace", "20s", "--view-age-max", &format!("{}s", self.view_age_max.as_secs())])
             .args(&self.arguments);
         if let Some(far) = self.far.get(node) {
             command.args(["--cluster-address", &far.to_string()]);
@@ -323,7 +326,12 @@ impl Nodes {
         for node in 0..self.len() {
             let Some(metrics) = self.metrics(node).await else { return false };
             let serves = metrics.value("octelium_ready") == 1.0 && metrics.value("octelium_raft_has_leader") == 1.0;
-            if !serves || metrics.value("octelium_raft_members{role=\"voter\"}") < self.len().min(VOTERS_MAX) as f64 {
+            // A node can be ready with what it stored, and remember a leader that it hasn't heard yet.
+            let is_stale = metrics.value("octelium_view_age_seconds") > CONFIRMED_WITHIN_SECONDS;
+            if !serves
+                || is_stale
+                || metrics.value("octelium_raft_members{role=\"voter\"}") < self.len().min(VOTERS_MAX) as f64
+            {
                 return false;
             }
             leaders += usize::from(metrics.value("octelium_raft_is_leader") == 1.0);

@@ -195,7 +195,7 @@ fn end_of(answer: &Answer) -> End {
         Some("QUEUE_UNAVAILABLE") => End::Unavailable,
         None if body.contains("\"stop\"") && body.ends_with(END_MARK) => End::Answered,
         // A stream that has begun ends with an error event, which has the code's sentence but not its name.
-        None if last.contains("octelium_unavailable") && last.contains("can't reach the leader") => End::Unavailable,
+        None if last.contains("octelium_unavailable") && last.contains("can't reach") => End::Unavailable,
         code => End::Failed(format!("{} {} {last}", answer.status, code.unwrap_or_default())),
     }
 }

@@ -9,6 +9,7 @@ mod ending;
 mod faults;
 mod log;
 mod node;
+mod partition;
 mod scenario;
 
 use std::{cell::Cell, collections::BTreeMap, rc::Rc, time::Duration};
@@ -66,6 +67,7 @@ enum Event {
     Stamp,
     Upgrade,
     Fault,
+    Partition,
     Start(usize),
     /// `term`: the leader's after the crash.
     StayedDead {
@@ -151,6 +153,10 @@ impl World {
         if world.scenario.rules.has_faults {
             world.under_load(SECOND, Event::Fault);
         }
+        if world.scenario.has_partition {
+            let at = world.random.below(4 * SECOND);
+            world.at(at, Event::Partition);
+        }
         world.at(world.scenario.quiet_at(), Event::Ending(Stage::Healing));
         world
     }
@@ -212,6 +218,7 @@ impl World {
             Event::Stamp => self.stamp(),
             Event::Upgrade => self.upgrade(),
             Event::Fault => self.fault(),
+            Event::Partition => self.partition(),
             Event::Start(node) => self.start(node),
             Event::StayedDead { node, sender, term } => self.stayed_dead(node, sender, term),
             Event::Ending(stage) => self.end(stage),

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use octelium_actors::rate_limiter::Token;
 use octelium_consensus::{LeaderId, LeaseRequest};
 
 /// One thing that happens.
@@ -13,6 +14,8 @@ pub enum Event {
     Hop { turn: u64 },
     /// A request has waited for as long as it may.
     WaitEnds { node: usize, waiter: u64 },
+    /// A request that has a token is refused after all.
+    Refund { node: usize, incarnation: u64, limit: usize, token: Token },
     /// A node's alarm that was set for this moment.
     Tick { node: usize, at: u64 },
     /// A lease request reaches a node.
@@ -43,6 +46,7 @@ impl Event {
         match self {
             Self::Request { node, .. }
             | Self::WaitEnds { node, .. }
+            | Self::Refund { node, .. }
             | Self::Tick { node, .. }
             | Self::LeaseRequestArrives { node, .. }
             | Self::Answer { node, .. }

@@ -84,7 +84,11 @@ impl Node {
     /// Forgets all that isn't on the disk.
     pub fn start_anew(&mut self, random: &mut Random, bug: Option<InjectedBug>) {
         self.incarnation = random.next();
+        let parts = self.limiter.counters().parts.take_unsaved(true, 0);
         (self.limiter, self.leases) = holder(self.id, self.incarnation, bug);
+        if bug != Some(InjectedBug::ForgottenPart) {
+            self.limiter.counters().parts.restore(parts);
+        }
         self.up = true;
         self.log_clock = LogClock::default();
         (self.follows, self.leads) = (None, None);
@@ -158,7 +162,7 @@ impl World {
         if !self.connected(from, to) {
             return;
         }
-        let faulty = self.scenario == super::Scenario::Faults;
+        let faulty = self.scenario.has_faults();
         let copies = if faulty && self.random.chance(3) { 2 } else { 1 };
         for _ in 0..copies {
             if faulty && self.random.chance(2) {
@@ -190,6 +194,13 @@ impl World {
         let now = self.now;
         let node = &mut self.nodes[id];
         node.leases.absorb(node.state.grants(), node.clock.monotonic(now));
+        if self.limits[0].has_parts {
+            let (counter, clock) = (node.limiter.counters().get(&self.limits[0].id), node.clock.monotonic(now));
+            if counter.is_some_and(|counter| counter.left(clock) > 0) {
+                self.invariants.may_have_paid(id);
+            }
+            node.leases.pay(clock);
+        }
         self.serve_waiters(id);
         self.arm(id);
     }

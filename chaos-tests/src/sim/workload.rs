@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use octelium_actors::rate_limiter::{Admission, Attempt, CounterId, CounterName, Limiter, Rule, SpendError};
+use octelium_actors::rate_limiter::{
+    Admission, Attempt, CounterId, CounterName, Limiter, Owner, Rule, SpendError, Token,
+};
 use octelium_consensus::simulation::at_boot_time;
 
-use super::{MS, SECOND, Scenario, World, event::Event, node::Waiter, random::Random};
+use super::{InjectedBug, MS, SECOND, Scenario, World, event::Event, node::Waiter, random::Random};
 
 /// So long a request waits for a token.
 const WAIT: u64 = 50 * MS;
@@ -15,6 +17,8 @@ const WAIT: u64 = 50 * MS;
 pub struct Limit {
     pub id: CounterId,
     pub rule: Rule,
+    /// `onUnavailable: LOCAL`.
+    pub has_parts: bool,
     /// The mean time between two requests at a node.
     every: Vec<u64>,
 }
@@ -22,6 +26,16 @@ pub struct Limit {
 impl Limit {
     pub fn window(&self) -> u64 {
         self.rule.window.as_nanos() as u64
+    }
+
+    /// In real time. A part's window is that of its node's clock, which may be fast.
+    pub fn shortest_window(&self) -> u64 {
+        self.window() - if self.has_parts { self.window() / 500 } else { 0 }
+    }
+
+    /// The most that a node admits without leases.
+    pub fn part(&self, nodes: usize) -> u64 {
+        if self.has_parts { (self.rule.limit / nodes as u64).max(1) } else { 0 }
     }
 }
 
@@ -36,7 +50,7 @@ pub fn limits(scenario: Scenario, random: &mut Random) -> Vec<Limit> {
             None => 25,
         };
         let every = (0..5).map(|node| window_ms * MS * 100 * 100 / (limit * load_percent * share(node))).collect();
-        Limit { id: CounterId::new("service", name, "", rule.window), rule, every }
+        Limit { id: CounterId::new("service", name, "", rule.window), rule, has_parts: false, every }
     };
     match scenario {
         Scenario::Faults => {
@@ -50,6 +64,12 @@ pub fn limits(scenario: Scenario, random: &mut Random) -> Vec<Limit> {
             };
             let few = limit("light", 1 + random.below(6), 400 + random.below(2_000), 50 + random.below(300), random);
             vec![most, few]
+        }
+        Scenario::Parts => {
+            let mut any = |name: &str| {
+                limit(name, 1 + random.below(60), 1_000 + random.below(5_000), 50 + random.below(400), random)
+            };
+            vec![Limit { has_parts: true, ..any("local") }, any("refunded")]
         }
         Scenario::Load => vec![limit("heavy", 500, 5_000, 200, random)],
         Scenario::Hop => vec![limit("heavy", 1 + random.below(100), 5_000, 1, random)],
@@ -90,14 +110,38 @@ impl World {
 
     /// Notes what became of a request, and lets the hopping client go on.
     fn answered(&mut self, id: usize, limit: usize, turn: Option<u64>, result: Result<Admission, SpendError>) {
+        let has_parts = self.limits[limit].has_parts;
+        let result =
+            if has_parts && result == Err(SpendError::Unavailable) { self.spend_part(id, limit) } else { result };
+        let gets_refund = self.scenario == Scenario::Parts && !has_parts && self.random.chance(30);
         match result {
-            Ok(_) => self.admit(id, limit),
+            Ok(Admission { token, .. }) if gets_refund => {
+                let after = self.random.exponential(self.limits[limit].window() / 4);
+                self.later(after, Event::Refund { node: id, incarnation: self.nodes[id].incarnation, limit, token });
+            }
+            Ok(admission) => self.admit(id, limit, admission.token),
             Err(SpendError::Exceeded { retry_after }) => self.refuse(id, limit, Some(retry_after.as_nanos() as u64)),
             Err(SpendError::Unavailable) => self.refuse(id, limit, None),
         }
         if let Some(turn) = turn {
             let after = MS + self.random.below(5 * MS);
             self.later(after, Event::Hop { turn: turn + 1 });
+        }
+    }
+
+    fn spend_part(&self, id: usize, limit: usize) -> Result<Admission, SpendError> {
+        let (node, limit) = (&self.nodes[id], &self.limits[limit]);
+        let (parts, clock) = (&node.limiter.counters().parts, node.clock.monotonic(self.now));
+        let members = if self.bug == Some(InjectedBug::UndividedPart) { 1 } else { self.nodes.len() };
+        parts.follow(node.state.grants(), members, clock);
+        parts.spend(limit.id, limit.rule, Owner::default(), clock)
+    }
+
+    pub(super) fn refund(&mut self, id: usize, incarnation: u64, limit: usize, token: Token) {
+        let node = &self.nodes[id];
+        if node.up && node.incarnation == incarnation {
+            node.limiter.refund(self.limits[limit].id, token);
+            self.arm(id);
         }
     }
 

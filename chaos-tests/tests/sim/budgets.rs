@@ -29,8 +29,17 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Runs seeds until one breaks the promise whose sentences begin so. The first catches the two rarest bugs.
 fn caught(bug: InjectedBug, promise: &str) {
+    caught_among(111..400, bug, promise);
+}
+
+fn caught_in_a_partition(bug: InjectedBug, promise: &str) {
+    caught_among((0..1000).filter(|seed| matches!(seed % 10, 6..=8)), bug, promise);
+}
+
+fn caught_among(mut seeds: impl Iterator<Item = u64>, bug: InjectedBug, promise: &str) {
     let breaks = |seed| run(seed, Some(bug)).broken.iter().any(|broken| broken.starts_with(promise));
-    assert!((111..400).any(breaks), "no run with {bug:?} breaks `{promise}`");
+    let seed = seeds.find(|seed| breaks(*seed)).unwrap_or_else(|| panic!("no run with {bug:?} breaks `{promise}`"));
+    println!("seed {seed} catches {bug:?}");
 }
 
 #[test]
@@ -76,4 +85,34 @@ fn a_share_that_never_lapses_is_noticed() {
 #[test]
 fn calls_that_a_restart_drops_are_missed() {
     caught(InjectedBug::ForgetUnsent, "lost");
+}
+
+#[test]
+fn a_flush_that_is_only_promised_breaks_the_ceiling() {
+    caught(InjectedBug::NoFlush, "ceiling");
+}
+
+#[test]
+fn a_node_without_a_part_refuses_calls() {
+    caught_in_a_partition(InjectedBug::NoPart, "served");
+}
+
+#[test]
+fn a_part_that_is_not_divided_breaks_the_bound() {
+    caught_in_a_partition(InjectedBug::UndividedPart, "both sides");
+}
+
+#[test]
+fn a_part_that_a_restart_renews_is_noticed() {
+    caught_in_a_partition(InjectedBug::RenewPart, "part");
+}
+
+#[test]
+fn a_part_that_outlasts_the_view_is_noticed() {
+    caught_in_a_partition(InjectedBug::EndlessPart, "age");
+}
+
+#[test]
+fn an_outage_that_is_charged_to_one_window_is_noticed() {
+    caught_in_a_partition(InjectedBug::ReportExpired, "window");
 }

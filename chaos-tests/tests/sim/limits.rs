@@ -15,7 +15,7 @@ fn fifty_seeds_keep_every_promise() {
 
 #[test]
 fn a_seed_gives_the_same_run_each_time() {
-    for seed in [1, 8, 9] {
+    for seed in [1, 7, 8, 9] {
         let (first, second) = (run(seed, STEPS, None), run(seed, STEPS, None));
         assert_eq!((first.trace, first.admitted, first.entries), (second.trace, second.admitted, second.entries));
         assert_ne!(first.trace, run(seed + 10, STEPS, None).trace);
@@ -56,6 +56,17 @@ fn capacity_that_is_back_after_one_window_breaks_it() {
 #[test]
 fn a_grant_of_more_than_is_free_breaks_the_window() {
     caught(InjectedBug::Log(grants::InjectedBug::GrantBeyondFree), Scenario::Load, "window");
+}
+
+#[test]
+fn a_part_that_is_too_large_or_renewed_by_a_restart_is_noticed() {
+    caught(InjectedBug::UndividedPart, Scenario::Parts, "within part");
+    caught(InjectedBug::ForgottenPart, Scenario::Parts, "within part");
+}
+
+#[test]
+fn a_refund_that_counts_twice_breaks_the_window() {
+    caught(InjectedBug::Log(grants::InjectedBug::RefundTwice), Scenario::Parts, "window");
 }
 
 #[test]

@@ -4,3 +4,4 @@ mod budgets;
 mod invariants;
 mod limits;
 mod raft;
+mod slots;

@@ -31,6 +31,12 @@ fn a_seed_gives_the_same_run_each_time() {
     }
 }
 
+#[test]
+fn a_restart_goes_on_from_the_stored_age() {
+    let report = (0..60).map(|seed| run(seed, 10, None).unwrap()).find(|report| report.aged_starts > 0).unwrap();
+    assert!(report.broken.is_empty(), "{:#?}", report.broken);
+}
+
 /// Runs seeds until one breaks this promise.
 fn caught(bug: InjectedBug, promise: &str) {
     let breaks = |seed| {
@@ -53,4 +59,14 @@ fn a_vote_that_is_not_saved_is_noticed() {
 #[test]
 fn a_request_that_is_obeyed_again_is_noticed() {
     caught(InjectedBug::ForgottenRequests, "one effect");
+}
+
+#[test]
+fn a_restart_that_renews_the_age_is_noticed() {
+    caught(InjectedBug::RenewedAge, "true age");
+}
+
+#[test]
+fn a_start_from_uncommitted_entries_is_noticed() {
+    caught(InjectedBug::AssumedCommit, "only committed");
 }

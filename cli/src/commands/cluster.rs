@@ -56,6 +56,9 @@ enum Command {
         /// Do not ask for confirmation if the id is abbreviated
         #[arg(short, long)]
         yes: bool,
+        /// Remove it even if it has calls to models in flight, which are then never charged
+        #[arg(long)]
+        force: bool,
     },
     /// Replace the cluster's keys while it serves
     Rotate(rotate::Arguments),
@@ -91,13 +94,13 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         Command::Rotate(arguments) => Box::pin(rotate::run(cluster, arguments)).await,
         Command::Drain(which) => drain(cluster, which, true).await,
         Command::Undrain(which) => drain(cluster, which, false).await,
-        Command::Remove { which, yes } => {
+        Command::Remove { which, yes, force } => {
             let (node, is_whole) = find(cluster, which).await?;
             if !is_whole && !yes {
                 agree(&node, which)?;
             }
             let id = node.id;
-            let request = RemoveNodeRequest { id: id.clone() };
+            let request = RemoveNodeRequest { id: id.clone(), force: *force };
             cluster.control(async |control| control.remove_node(request.clone()).await).await?;
             Ok(output::result(&format!(
                 "Node {id} removed; stop it, and empty its data directory before it joins again\n"

@@ -70,8 +70,14 @@ async fn lease_requests_are_stamped_with_a_time_that_goes_on_over_restarts_and_s
                 tokens: 1,
                 class: crate::state::grants::LeaseClass::Short,
             };
-            let request =
-                LeaseRequest { node, incarnation, sequence, at: u64::MAX, demands: vec![demand], reports: Vec::new() };
+            let request = LeaseRequest {
+                node,
+                incarnation,
+                sequence,
+                at: u64::MAX,
+                demands: vec![demand],
+                ..LeaseRequest::default()
+            };
             replica.request_leases(request).await.unwrap();
             let state = replica.state();
             let now = state.grants().log_time();

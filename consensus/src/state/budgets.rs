@@ -24,6 +24,8 @@ use crate::{command, form};
 pub const REPORTS_MAX: usize = 512;
 /// The most needs in one report.
 pub const NEEDS_MAX: usize = 256;
+/// The number of the last request for a start whose journal couldn't show what became of its shares.
+pub const ABANDONED: u64 = 1 << 61;
 /// The starts of nodes whose last request is remembered.
 pub(super) const SENDERS_MAX: usize = 512;
 /// The most ended accounts that one request removes, beside one for each of its reports.
@@ -56,6 +58,18 @@ pub enum InjectedBug {
     ForgetUnsent,
     /// A restarted node doesn't hand back its former shares.
     NoHandBack,
+    /// Calls under a ceiling don't wait for the flush that the journal promises.
+    NoFlush,
+    /// Without a quorum, a node admits only from its share.
+    NoPart,
+    /// Without a quorum, each node spends all that was left.
+    UndividedPart,
+    /// A restart renews a node's part.
+    RenewPart,
+    /// A part outlasts `viewAgeMax`.
+    EndlessPart,
+    /// All charges of an outage count in the window in which it ends.
+    ReportExpired,
 }
 
 /// All accounts.
@@ -85,6 +99,15 @@ impl Accounts {
     /// The last applied request of a sender.
     pub fn receipt(&self, sender: u64) -> Option<&Receipt> {
         self.receipts.get(&sender).map(Arc::as_ref)
+    }
+
+    /// What crashed or silent nodes hold of a ceiling. It stays held until they report, or until it is released.
+    pub fn stranded(&self, id: &CounterDigest, now: u64) -> u64 {
+        let Some(account) = self.get(id) else { return 0 };
+        let is_abandoned = |sender| self.receipt(sender).is_some_and(|receipt| receipt.sequence == ABANDONED);
+        account.held_by(now, |share| {
+            !share.lapses && (share.valid_until(account.name.window) <= now || is_abandoned(share.sender))
+        })
     }
 
     /// Whether the receipts of some senders may have been dropped.

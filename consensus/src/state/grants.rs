@@ -16,7 +16,7 @@ pub use counter::{Counter, Lease, Spent, Usage};
 pub(super) use rules::with_drift;
 pub use rules::{ACTIVE_NS, DEMANDS_MAX, LeaseClass, RECALL_TIMEOUT_NS, REPORTS_MAX, validity_ns};
 
-use crate::command::{LeaseReport, LeaseRequest};
+use crate::command::{LeaseRefund, LeaseReport, LeaseRequest};
 
 /// A counter's name in the log: a digest of all that tells it from others.
 pub type CounterDigest = [u8; 16];
@@ -26,6 +26,7 @@ const SWEEPS_MAX: usize = 64;
 /// If more than [`REMEMBERED_NODES`] have made requests, a node is forgotten when its last one is older than this.
 const FORGOTTEN_AFTER_NS: u64 = 3_600_000_000_000;
 const REMEMBERED_NODES: usize = 256;
+const REMEMBERED_REFUNDS: usize = 1_024;
 
 /// All counters and leases.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +41,8 @@ pub struct Grants {
     recalled: OrdMap<(u64, u64), CounterDigest>,
     /// The counters by the time of their next sweep.
     sweeps: OrdSet<(u64, CounterDigest)>,
+    /// The counters of the latest refunds, by log time. It is only a hint for nodes, so it is neither stored nor hashed.
+    refunded: OrdSet<(u64, CounterDigest)>,
     #[cfg(feature = "planted")]
     injected_bug: Option<InjectedBug>,
 }
@@ -58,6 +61,8 @@ pub enum InjectedBug {
     NoRecall,
     /// What a report says of spent tokens is ignored: they come back as if it had said nothing.
     LateReports,
+    /// A refund counts twice.
+    RefundTwice,
 }
 
 /// A node that has requested leases.
@@ -100,6 +105,16 @@ impl Grants {
     /// All counters with their digests.
     pub fn counters(&self) -> impl Iterator<Item = (&CounterDigest, &Arc<Counter>)> {
         self.counters.iter()
+    }
+
+    /// A counter, if anything of it is used.
+    pub fn counter(&self, counter: &CounterDigest) -> Option<&Counter> {
+        self.counters.get(counter).map(AsRef::as_ref)
+    }
+
+    /// The counters that got tokens back early, after this log time.
+    pub fn refunded_after(&self, log_time: u64) -> impl Iterator<Item = CounterDigest> {
+        self.refunded.range((log_time.saturating_add(1), CounterDigest::default())..).map(|(_, counter)| *counter)
     }
 
     /// How many nodes requested leases within [`ACTIVE_NS`], at least 1.
@@ -157,7 +172,7 @@ impl Grants {
         self.log_time
     }
 
-    /// Applies a lease request: first its reports, then its demands.
+    /// Applies a lease request: first its reports, then its refunds, then its demands.
     pub(super) fn apply(&mut self, request: &LeaseRequest) {
         let now = self.advance(request.at);
         let demands = &request.demands[..request.demands.len().min(DEMANDS_MAX)];
@@ -168,6 +183,11 @@ impl Grants {
         }
         for report in reports {
             self.settle(request.node, report, now);
+        }
+        // Of a former start's lease, the report may be missing, or the refund may have been applied before.
+        let former = self.requesters.get(&request.node).map_or(u64::MAX, |requester| requester.former);
+        for refund in request.refunds.iter().take(REPORTS_MAX).filter(|refund| refund.lease > former) {
+            self.refund(refund, now);
         }
         let active_nodes = self.active_nodes();
         for demand in demands {
@@ -212,6 +232,22 @@ impl Grants {
             }
             over
         });
+    }
+
+    fn refund(&mut self, refund: &LeaseRefund, now: u64) {
+        #[cfg(feature = "planted")]
+        let refund = &match self.injected_bug {
+            Some(InjectedBug::RefundTwice) => LeaseRefund { tokens: 2 * refund.tokens, ..*refund },
+            _ => *refund,
+        };
+        self.edit(refund.counter, now, |counter| {
+            counter.refund(refund.given_at, refund.tokens, now);
+            None
+        });
+        self.refunded.insert((now, refund.counter));
+        if self.refunded.len() > REMEMBERED_REFUNDS {
+            self.refunded.remove_min();
+        }
     }
 
     fn grant(&mut self, request: &LeaseRequest, demand: &crate::command::LeaseDemand, active_nodes: u64, now: u64) {

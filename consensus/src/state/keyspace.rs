@@ -140,6 +140,12 @@ keyspace! {
     DRAINED = "drained/", Members;
     /// Marks of nodes that are about to stop.
     STOPPING = "nodes/stopping/", Members;
+    /// The part of every `maxConcurrent` that each node may grant without a leader.
+    SLOT_PARTS = "nodes/slots/", Members, Added {
+        level: Level::MEMBERS,
+        bound: "one of 30 bytes for each node",
+        expiry: "by its node when that stops or is drained, or by any other soon after that node's `viewAgeMax`",
+    };
     /// Which pod runs which node.
     PODS = "nodes/pod/", Members;
     /// Each node's ACME settings.

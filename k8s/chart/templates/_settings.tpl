@@ -14,6 +14,9 @@ clusterAddress: "$(POD_NAME).{{ $name }}-nodes.{{ .Release.Namespace }}.svc:7443
 drainTimeout: {{ .Values.shutdown.drainSeconds | default 30 }}s
 modelDrainTimeout: {{ include "octelium.modelDrainSeconds" .Values.shutdown }}s
 kubernetesStopTimeout: {{ .Values.shutdown.quorumSeconds }}s
+{{- with .Values.viewAgeMax }}
+viewAgeMax: {{ quote . }}
+{{- end }}
 kubernetesRelease: {{ $name | quote }}
 kubernetesPod: $(POD_NAME)
 kubernetesContainers: {{ .Values.containers.enabled | quote }}

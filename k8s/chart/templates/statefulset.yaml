@@ -21,7 +21,7 @@ spec:
   replicas: {{ $resumed }}
   {{- end }}
   serviceName: {{ $name }}-nodes
-  # No pod is ready without a majority, so after a full stop they must start together.
+  # After a full stop, the pods need each other for a majority, so they start together.
   podManagementPolicy: Parallel
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: {{ .Values.persistence.whenDeleted }}

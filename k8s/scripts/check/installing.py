@@ -53,7 +53,8 @@ def schemaless_crd(group, kind, scope="Namespaced"):
 
 
 def the_api_server_accepts_what_is_rendered(cluster):
-    cluster.create([schemaless_crd("cert-manager.io", "Certificate"), schemaless_crd("monitoring.coreos.com", "ServiceMonitor")])
+    monitoring = [schemaless_crd("monitoring.coreos.com", kind) for kind in ("ServiceMonitor", "PrometheusRule")]
+    cluster.create([schemaless_crd("cert-manager.io", "Certificate"), *monitoring])
     namespace(cluster, "octelium")
     wait_for("the CRDs", lambda: cluster.kubectl("wait", "--for=condition=Established", "crd", "--all"))
     cluster.kubectl(*STRICT_DRY_RUN, "--filename", CRDS, "--filename", MANIFESTS)

@@ -61,6 +61,12 @@ def the_grace_period_lets_model_calls_drain() -> None:
         expect(found == [5 + 60 + model_calls + 10, requests, model_calls], f"{values} gives the times {found}")
 
 
+def view_age_max_is_a_value_or_a_setting() -> None:
+    text = template(NO_CRDS, "--set=viewAgeMax=1h")
+    expect(re.search(r'VIEW_AGE_MAX\s+value: "1h"', text), "viewAgeMax is ignored")
+    expect("VIEW_AGE_MAX" not in template(NO_CRDS, "--set=settings.viewAgeMax=1h"), "settings.viewAgeMax is overridden")
+
+
 def routes_add_only_what_is_turned_on() -> None:
     marks = {
         "gatewayAPI": ["kind: GatewayClass", "httproutes", "OCTELIUM_NODE_KUBERNETES_GATEWAY_API\n"],
@@ -107,6 +113,8 @@ def wrong_values_are_refused_by_name():
         "routes.loginPolicies[0]=staff": "routes.loginPolicies needs",
         "routes.serviceType=ExternalName": "/routes/serviceType",
         "settings.kubernetesIngress=true": "settings.kubernetesIngress is managed",
+        "viewAgeMax=long": "/viewAgeMax",
+        "viewAgeMax=1h,settings.viewAgeMax=5s": "settings.viewAgeMax is managed",
         "tunnel.hostPort=443": "/tunnel/hostPort",
         "tunnel.hostPort=7443": "gossip",
         "tunnel.hostPort=53820,settings.tunnelAddress=192.0.2.1": "settings.tunnelAddress is managed",
@@ -147,6 +155,7 @@ CHECKS = [
     the_manifests_are_up_to_date,
     the_same_values_render_the_same_text,
     the_grace_period_lets_model_calls_drain,
+    view_age_max_is_a_value_or_a_setting,
     routes_add_only_what_is_turned_on,
     numeric_tags_keep_their_digits,
     wrong_values_are_refused_by_name,

@@ -72,10 +72,13 @@ pub struct Pod {
     pub ip: Option<IpAddr>,
     /// Whether its readiness probe passes.
     pub is_ready: bool,
+    /// The version of the StatefulSet's template that it was made from.
+    pub revision: String,
     pub(super) uid: String,
     /// The uid of its controller.
     pub(super) owner: String,
-    pub(super) is_terminating: bool,
+    /// Whether it is being deleted.
+    pub is_terminating: bool,
 }
 
 impl Pod {
@@ -95,6 +98,7 @@ impl Pod {
         Self {
             ip: object["status"]["podIP"].as_str().and_then(|ip| ip.parse().ok()),
             is_ready: conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
+            revision: text(&object["metadata"]["labels"]["controller-revision-hash"]),
             uid: text(&object["metadata"]["uid"]),
             owner: owners
                 .find(|owner| owner["controller"] == true)
@@ -149,7 +153,7 @@ pub(super) fn reflect<T: PartialEq + 'static>(
 }
 
 /// The objects with the release's labels, by name.
-pub(super) async fn list<T>(
+pub(crate) async fn list<T>(
     release: &Release,
     resource: Resource,
     read: fn(&Value) -> T,

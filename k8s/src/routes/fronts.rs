@@ -1,9 +1,10 @@
 //! Keeps the Kubernetes Service of each Gateway and of the Ingress class, whose endpoints are the release's pods.
 //!
 //! A Service in another namespace can't select those pods, so its EndpointSlices are written here. That needs no translation:
-//! a new leader follows the pods as soon as it has listed them, with the ports that the slices have.
+//! a new leader follows the pods as soon as it has listed them, with the ports that the slices have. `standby` does without a leader.
 
 mod objects;
+pub mod standby;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -23,6 +24,7 @@ use self::objects::{SERVICES, SLICES, Wanted, items};
 use super::Ports;
 use crate::{
     Error, Release, Resource,
+    endpoints::WATCH_SECONDS,
     members::objects::{labels, text},
     watch::{Reflector, Selector},
 };
@@ -88,11 +90,12 @@ pub async fn keep(
     mut ports: watch::Receiver<Ports>,
     exposures: &watch::Sender<Option<Arc<Exposures>>>,
 ) {
-    let own = Selector::default().labels(&objects::selector(release));
+    let selector = Selector::default().timeout(WATCH_SECONDS);
+    let own = selector.clone().labels(&objects::selector(release));
     let mut observed = Observed {
         services: Reflector::everywhere(release, SERVICES, own.clone(), objects::project),
         slices: Reflector::everywhere(release, SLICES, own, objects::project),
-        pods: Reflector::new(release, Resource::PODS, Selector::default().labels(&labels(release)), objects::pod),
+        pods: Reflector::new(release, Resource::PODS, selector.labels(&labels(release)), objects::pod),
     };
     let (mut attempts, mut writes) = (HashMap::<Target, Attempt>::new(), FuturesUnordered::new());
     loop {

@@ -23,12 +23,19 @@ use std::{
 
 use octelium_api::{
     Kind,
-    core::{Event, event::Type},
+    core::{
+        Event,
+        event::{Severity, Type},
+    },
 };
-use octelium_consensus::State;
+use octelium_consensus::{RETURN_WITHIN, State};
 
 use self::found::Found;
-pub(crate) use self::{list::list, serving::answer};
+pub(crate) use self::{
+    list::list,
+    nodes::{no_disk, no_quorum},
+    serving::answer,
+};
 use crate::{Control, Inner};
 
 /// For so long, all who ask get the same reading.
@@ -78,8 +85,10 @@ impl Reading {
 }
 
 /// How long an event should have been open before people are told, since a restart or an election causes it for a moment.
-pub fn settle_time(kind: Type) -> Duration {
-    match kind {
+pub fn settle_time(event: &Event) -> Duration {
+    match event.r#type() {
+        // It was stopped on purpose. That turns critical sooner, unless the leader doesn't know since when it is away.
+        Type::NodeLost if event.severity() == Severity::Warning => 2 * RETURN_WITHIN,
         Type::NodeLost | Type::NodeUnhealthy | Type::ExportFailing | Type::UpstreamFailing => Duration::from_secs(30),
         _ => Duration::ZERO,
     }

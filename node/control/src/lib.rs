@@ -14,6 +14,7 @@ pub mod events;
 mod explain;
 mod identity;
 pub mod notify;
+mod pools;
 mod reports;
 mod resources;
 mod rpc;
@@ -23,7 +24,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use octelium_actors::{Views, rehearsal::Reader};
+use octelium_actors::{Views, rehearsal::Reader, supervisor::Restarts};
 use octelium_api::meta::ObjectReference;
 use octelium_consensus::{Erased, Replica, SealingKey, state::TOKEN_KEY_PREFIX};
 use octelium_http::client::HttpClient;
@@ -92,6 +93,8 @@ pub struct ClientInfo {
 #[derive(Default)]
 pub struct Hooks {
     pub clock: Clock,
+    /// Counts the panics of tasks that the control plane restarts by itself.
+    pub task_restarts: Restarts,
     /// What runs managed containers. Without one, Services with containers are refused.
     pub container_runtime: Option<containers::Runtime>,
     /// The namespaces of Kubernetes that this node follows. With `None`, `kubernetesService` is refused.
@@ -200,17 +203,19 @@ impl Control {
         });
         let recent = Arc::new(OnceLock::<Box<dyn access_log::Source>>::new());
         let rotation = key_rotation::Memory::default();
+        let notify = notify::Memory::default();
         replica.inspected_by({
             let (feed, sealing, progress) = (replica.watch(), sealing.clone(), rotation.progress.clone());
             let (for_workers, call_content) = (hooks.for_workers.clone(), hooks.call_content.clone());
             let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
-            let node = replica.node_id();
+            let (node, outages) = (replica.node_id(), notify.outages.clone());
             move |question| {
                 let (scope, within) = reports::scope::split(&feed.borrow(), question);
                 access_log::answer(recent.get().map(Box::as_ref), &scope, &within, (clock.wall)())
                     .or_else(|| traffic::answer(&views, node, recent.get().map(Box::as_ref), &scope, &within))
                     .or_else(|| models::answer(&views, &scope, &within))
                     .or_else(|| content::answer(call_content.as_ref(), &scope, &within))
+                    .or_else(|| notify::outages::answer(&outages, &views.freshness, node, question))
                     .or_else(|| cache::answer(&views, question))
                     .or_else(|| events::answer(&views, node, recent.get().map(Box::as_ref), question))
                     .or_else(|| {
@@ -233,8 +238,8 @@ impl Control {
                 keys: Mutex::new(None),
                 throttle: Throttle::default(),
                 backups: Arc::new(Semaphore::new(1)),
-                listings: Semaphore::new(2),
-                usage_reports: Arc::new(Semaphore::new(2)),
+                listings: Semaphore::new(pools::LISTINGS_MAX),
+                usage_reports: Arc::new(Semaphore::new(pools::USAGE_REPORTS_MAX)),
                 trials: Arc::new(Semaphore::new(1)),
                 team_trials: Arc::new(Semaphore::new(1)),
                 pages: Arc::default(),
@@ -244,7 +249,7 @@ impl Control {
                 login: login::Memory::default(),
                 approvals: approvals::Memory::default(),
                 user_tokens: user_tokens::Memory::default(),
-                notify: notify::Memory::default(),
+                notify,
                 scim_calls: scim::Calls::default(),
                 explanations: Arc::new(Semaphore::new(why::TURNS)),
                 rotation,

@@ -4,9 +4,11 @@
 //! - `plan` decides on the messages, without I/O. `rounds` asks it every few seconds, and commits the result.
 //! - `message` words them, and `receiver` signs and sends one.
 //! - `delivery` empties each outbox in order.
+//! - `outages` is the exception: it runs on every node, and tells without an outbox that the cluster can't commit.
 
 mod delivery;
 mod message;
+pub(crate) mod outages;
 mod plan;
 mod receiver;
 mod records;
@@ -20,9 +22,10 @@ use std::{
 
 use octelium_api::{Kind, Object, control::CheckNotifierResponse, core::notifier::Status, name, notifier};
 use octelium_consensus::{State, state::keyspace::NOTIFIERS};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use prost_types::Timestamp;
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::{sync::Semaphore, task::JoinError, time::sleep};
 use tonic::Code;
 
 use self::{message::Message, receiver::Receiver, records::Records};
@@ -49,6 +52,7 @@ pub struct Counts {
 
 pub(crate) struct Memory {
     counts: Arc<Counts>,
+    pub outages: outages::Shared,
     team_requests: Semaphore,
     /// When each team has sent its recent tests, by the monotonic clock.
     checks: Mutex<HashMap<String, Vec<Duration>>>,
@@ -56,7 +60,12 @@ pub(crate) struct Memory {
 
 impl Default for Memory {
     fn default() -> Self {
-        Self { counts: Arc::default(), team_requests: Semaphore::new(TEAM_REQUESTS_MAX), checks: Mutex::default() }
+        Self {
+            counts: Arc::default(),
+            outages: Default::default(),
+            team_requests: Semaphore::new(TEAM_REQUESTS_MAX),
+            checks: Mutex::default(),
+        }
     }
 }
 
@@ -91,6 +100,18 @@ impl Control {
     }
 }
 
+/// The node's supervisor doesn't see it, since it must not end the work for other Notifiers.
+fn count_panic(inner: &Inner) {
+    tracing::error!(task = "notifiers", "a background task panicked");
+    inner.hooks.task_restarts.count("notifiers");
+}
+
+fn count_if_panic<T>(inner: &Inner, ended: &Result<T, JoinError>) {
+    if ended.as_ref().is_err_and(JoinError::is_panic) {
+        count_panic(inner);
+    }
+}
+
 fn actor() -> Actor {
     Actor { operation: "notify".to_owned(), ..Actor::default() }
 }
@@ -122,7 +143,7 @@ pub(crate) fn add_statuses(inner: &Inner, objects: &mut [Object]) {
     }
 }
 
-/// Answers `CheckNotifier`. The message passes the outbox by, and nothing is stored.
+/// Answers `CheckNotifier`. The message passes the outbox by, and enables a disabled Notifier if it is accepted.
 pub(crate) async fn check(inner: &Inner, scope: &Scope, name: &str) -> Result<CheckNotifierResponse, Rejection> {
     // It may just have been created at another node. Without a leader, this node's state must do.
     inner.store.catch_up().await.ok();
@@ -130,16 +151,19 @@ pub(crate) async fn check(inner: &Inner, scope: &Scope, name: &str) -> Result<Ch
     let object = scope::find(&state, scope, Kind::Notifier, name, "name")?;
     admit_check(inner, name::suffix(name).unwrap_or_default())?;
     let message = Message::test(name, &page(inner), inner.store.now().unix());
-    let sent = match Receiver::of(inner, &state, object) {
-        Ok(receiver) => receiver.send(inner, &message).await,
-        Err(failure) => Err(failure),
+    let (sent, warning) = match Receiver::of(inner, &state, object) {
+        Ok(receiver) => (receiver.send(inner, &message).await, receiver.warning.unwrap_or_default()),
+        Err(failure) => (Err(failure), String::new()),
     };
+    if sent.is_ok() && delivery::is_disabled(inner, &state, object.uid()) {
+        delivery::enable(inner, object.uid()).await?;
+    }
     let (status, problem) = match sent {
         Ok(status) => (Some(status), String::new()),
         Err(failure) => (failure.status, failure.text),
     };
     let status_code = status.map_or(0, |status| status.as_u16().into());
-    Ok(CheckNotifierResponse { problem, status_code, message_id: message.id, warning: String::new() })
+    Ok(CheckNotifierResponse { problem, status_code, message_id: message.id, warning })
 }
 
 fn admit_check(inner: &Inner, team: &str) -> Result<(), Rejection> {
@@ -155,4 +179,23 @@ fn admit_check(inner: &Inner, team: &str) -> Result<(), Rejection> {
     }
     times.push(now);
     Ok(())
+}
+
+/// Only the leader reports outboxes, so that each has one series.
+pub(crate) fn occupancy(inner: &Inner) -> Vec<Occupancy> {
+    let mut all = vec![Occupancy::from_free(
+        "team_notifier_requests",
+        WhenFull::Wait,
+        inner.notify.team_requests.available_permits(),
+        TEAM_REQUESTS_MAX,
+    )];
+    if inner.store.replica.is_leader() {
+        let state = inner.store.state();
+        all.extend(state.list(Kind::Notifier).map(|stored| {
+            let waiting = records::waiting(&state, stored.object.uid());
+            Occupancy::new("notifier_outbox", WhenFull::Wait, waiting, plan::WAITING_MAX)
+                .with_label("octelium.notifier", stored.object.name())
+        }));
+    }
+    all
 }

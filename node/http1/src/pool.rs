@@ -6,6 +6,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use tokio::time::Instant;
 
 use crate::client::SharedUpstream;
@@ -190,6 +191,11 @@ impl Pool {
         let usable_from = if needs_quarantine { now + QUARANTINE } else { now };
         parked.push(IdleConnection { upstream, lane, usable_from, expires_at });
         idle.count += 1;
+    }
+
+    /// The idle connections, against their limit.
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::new("idle_upstream_connections", WhenFull::Evict, self.idle(), self.0.limits.idle_max)
     }
 }
 

@@ -13,7 +13,10 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use http::Method;
 use http::uri::{PathAndQuery, Scheme};
-use octelium_http::{Body, Headers, Request, Response};
+use octelium_http::{
+    Body, Headers, Request, Response,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_http1::shared::{Found, Lanes, WIDEN_TIMEOUT};
 use octelium_http1::{Connect, PoolLimits, SendError, clock};
 use tokio::sync::Mutex;
@@ -243,6 +246,14 @@ impl Pool {
                 upstream.connections.borrow_mut().retain(|connection| !connection.is_idle(now, Duration::ZERO));
             }
         }
+    }
+
+    /// The streams of the fullest connection.
+    pub fn occupancy(&self) -> Occupancy {
+        let most_of =
+            |upstream: &Rc<Upstream>| upstream.connections.borrow().iter().map(|one| one.streams_in_use()).max();
+        let most = self.0.upstreams.borrow().values().filter_map(most_of).max();
+        Occupancy::new("upstream_http2_streams", WhenFull::Evict, most.unwrap_or(0), connection::STREAMS_MAX)
     }
 }
 

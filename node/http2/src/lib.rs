@@ -30,6 +30,7 @@ pub use client::{Pool, SendOptions};
 pub use flood_guard::Flood;
 pub use limits::Limits;
 pub use server::{ServeError, serve};
+pub use window_tuner::grown_window_bytes;
 
 /// The preface: the first bytes that a client sends on a connection (RFC 9113 §3.4).
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

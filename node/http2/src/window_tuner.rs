@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use octelium_http::memory::{self, Pressure};
 use octelium_http1::clock;
 use tokio::time::Instant;
 
@@ -16,12 +17,15 @@ const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 const STREAM_BYTES_MAX: u32 = 4 << 20;
 /// Streams that may leave a whole window unread without using up the connection's first window.
 const UNREAD_STREAMS: u32 = 2;
-/// What the windows of all connections of the process may grow by together.
-const GROWN_BYTES_MAX: usize = 128 << 20;
-/// A step takes at most 1/`PART` of what is left of [`GROWN_BYTES_MAX`], so that something is left for others.
+/// A step takes at most 1/`PART` of what is left of [`memory::WINDOWS`], so that something is left for others.
 const PART: usize = 8;
 
 static GROWN_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// What the windows of all connections of the process have grown by.
+pub fn grown_window_bytes() -> usize {
+    GROWN_BYTES.load(Ordering::Relaxed)
+}
 
 /// The windows that one connection gives its peer.
 pub(crate) struct WindowTuner {
@@ -94,7 +98,7 @@ impl WindowTuner {
     /// Grows the windows if it may, and returns by how much: a stream's and the connection's. `streams`: how many streams
     /// must be able to use a whole window at the same time.
     pub(crate) fn grow(&mut self, streams: usize) -> Option<(u32, u32)> {
-        if self.awaits_acknowledgement() || self.stream >= STREAM_BYTES_MAX {
+        if self.awaits_acknowledgement() || self.stream >= STREAM_BYTES_MAX || Pressure::ShrinkCaches.is_reached() {
             return None;
         }
         let stream = self.stream.saturating_mul(2).min(STREAM_BYTES_MAX);
@@ -103,7 +107,8 @@ impl WindowTuner {
             return None;
         }
         let more = (connection - self.connection) as usize;
-        let take = |grown: usize| (more <= GROWN_BYTES_MAX.saturating_sub(grown) / PART).then_some(grown + more);
+        let take =
+            |grown: usize| (more <= memory::WINDOWS.bytes().saturating_sub(grown) / PART).then_some(grown + more);
         GROWN_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         let growth = (stream - self.stream, connection - self.connection);
         (self.stream, self.connection) = (stream, connection);

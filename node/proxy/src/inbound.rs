@@ -14,3 +14,4 @@ mod json_body;
 pub(crate) mod readings;
 pub(crate) mod redirect;
 pub mod routed;
+pub mod shed;

@@ -17,6 +17,7 @@ pub mod observe;
 mod pipeline;
 pub mod playground;
 mod plugins;
+pub mod pools;
 pub mod protocol;
 pub mod random;
 pub mod rehearsal;

@@ -101,6 +101,7 @@ pub struct Call {
     has_only_input: bool,
     /// The headers that plugins have set, which every provider gets.
     pub(crate) plugin_headers: RefCell<Vec<HeaderName>>,
+    pub(crate) rate_limits: crate::plugins::Receipts,
     /// Of a translated response of Responses, and of the stored one that it continues.
     response_key: OnceCell<Key>,
     previous_key: Cell<Option<Key>>,
@@ -128,6 +129,7 @@ impl Call {
             texts,
             has_only_input: false,
             plugin_headers: RefCell::default(),
+            rate_limits: Default::default(),
             response_key: OnceCell::new(),
             previous_key: Cell::new(None),
             pending_key: Cell::new(None),

@@ -14,7 +14,7 @@ use octelium_actors::{
     router::{Access, EffectiveConfig, Route, Routes, direct::Direct},
 };
 use octelium_api::user::Approval;
-use octelium_http::{Body, Request, Response};
+use octelium_http::{Body, Request, Response, memory::Pressure};
 use octelium_http1::{Handler, MalformedRequest};
 use octelium_plugins::{Plugin, Selected};
 use octelium_policy::Reads;
@@ -30,7 +30,7 @@ use super::{
     },
     exchange::Exchange,
     identity::{browser, oauth, strip_credentials},
-    inbound::{body, compress, cors, deadline::Deadline, routed},
+    inbound::{body, compress, cors, deadline::Deadline, routed, shed},
     observe::access_log::capture,
     playground, plugins, protocol,
     respond::{self, Code, Rejection},
@@ -65,6 +65,11 @@ impl Handler for Connection {
             Err(rejection) => refuse(&self.proxy, pending.exchange(), &routes, rejection),
         };
         let exchange = pending.exchange();
+        if Pressure::RefuseLarge.is_reached()
+            && let Some(rejection) = shed::download(&exchange.request, &response)
+        {
+            response = refuse(&self.proxy, exchange, &routes, rejection);
+        }
         let deadline = complete(&self.proxy, exchange, &mut response, &deadline).await;
         // After the plugins, which read and store plain bodies.
         compress::response(exchange, &mut response);
@@ -209,6 +214,9 @@ async fn run(
         Break(response) => return Ok(response),
     };
     let cx = RouteContext { proxy, route, routes };
+    if Pressure::RefuseLarge.is_reached() {
+        shed::request(&mut exchange.request)?;
+    }
     // Only now: an unauthenticated caller can't make us buffer.
     let reads = in_flight::reads(exchange.session(), route);
     protocol::read(cx, exchange, reads).await?;

@@ -17,7 +17,10 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderName, Method, header};
 use octelium_actors::router::{Access, EffectiveConfig, Route};
-use octelium_http::{Body, CollectError, Detail, Headers, Response};
+use octelium_http::{
+    Body, CollectError, Detail, Headers, Response,
+    occupancy::{Occupancy, WhenFull},
+};
 use serde_json::Value;
 
 pub use self::{chat::Chat, report::Problem};
@@ -245,6 +248,10 @@ pub(crate) fn identify(
     }
     authorize::hide_credentials(&mut exchange.request, &proxy.token_verifier, &proxy.routes());
     Ok(())
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    Occupancy::new("playground_calls", WhenFull::Refuse, PLACES.with_borrow(Vec::len), PLACES_MAX)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod ext_proc;
 pub(crate) mod external_authorization;
 #[cfg(feature = "lua")]
 mod lua;
+mod rate_limit;
 mod snapshot;
 
 use std::{pin::pin, rc::Rc, sync::Arc, time::Duration};
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use http::header;
 use octelium_actors::{
     access,
-    rate_limiter::{Attempt, CounterId, CounterName, Owner, Rule, SpendError},
+    rate_limiter::Owner,
     router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
 };
@@ -23,13 +24,16 @@ use octelium_plugins::{
     Answer, Call, Caller, Host, Origin, Plugin, RequestEdits, RequestHead, Reservation, Selected, Snapshot, Spent,
     Timer, Verdict,
     cache::{Environment, Revalidation},
-    rate_limit::{Mode, RateLimit, whole_seconds},
+    rate_limit::{RateLimit, whole_seconds},
     shadow::Shadow,
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::snapshot::edit_head;
+pub(crate) use self::{
+    rate_limit::{Receipts, spend},
+    snapshot::edit_head,
+};
 use super::{
     Now, Proxy, RouteContext,
     decision::{
@@ -40,8 +44,7 @@ use super::{
     },
     exchange::{self, Exchange},
     inbound::{body, canonicalize, compress},
-    observe::telemetry::timeline::Operation,
-    respond::{self, Code, Rejection},
+    respond::{self, Rejection},
     share,
     upstream::{header_rules, scrub},
 };
@@ -210,45 +213,6 @@ pub fn refusal(ConfiguredResponse { fixed, retry_after }: &ConfiguredResponse, r
         response.headers.append_own(&header::RETRY_AFTER, itoa::Buffer::new().format(seconds));
     }
     !fixed.body.is_empty() || response.headers.contains_key("content-type") || !fixed.status.is_client_error()
-}
-
-/// Takes a token of a limit for a request.
-pub(crate) async fn spend(
-    proxy: &Proxy,
-    route: &Route,
-    (request, session): (&exchange::Request, Option<&Arc<SessionEntry>>),
-    limit: &RateLimit,
-    key: &str,
-) -> Spent {
-    let owner = || owner(route, session, request).of_shadow(limit.is_shadow);
-    let local = || CounterId::local(&route.reference.uid, &limit.counter, key, limit.window);
-    let result = match limit.mode {
-        Mode::Smooth(pace) => proxy.local_limits.spend_smoothly(local(), pace, owner),
-        Mode::Local => proxy.local_limits.spend(local(), limit.limit, limit.window, owner),
-        Mode::Strict => {
-            let counter = CounterId::new(&route.reference.uid, &limit.counter, key, limit.window);
-            let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
-            let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
-            let held = proxy.views.limiter.try_spend(counter, rule).map(Attempt::Admitted);
-            match held.map_or_else(|| proxy.views.limiter.attempt(counter, rule, name), Ok) {
-                Ok(Attempt::Admitted(admission)) => Ok(admission),
-                Err(refusal) => Err(refusal),
-                Ok(Attempt::Waits(waiter)) => {
-                    request.timeline.begin(|| Operation::LimitWait);
-                    // Boxed: few requests wait, and none of the others needs the room.
-                    let spent = Box::pin(waiter.finish(proxy.rate_limit_wait)).await;
-                    let is_unanswered = matches!(spent, Err(SpendError::Unavailable));
-                    request.timeline.end(is_unanswered.then_some(Code::RateLimitUnavailable).into());
-                    spent
-                }
-            }
-        }
-    };
-    match result {
-        Ok(admission) => Spent::Admitted { remaining: admission.remaining, reset: admission.reset },
-        Err(SpendError::Exceeded { retry_after }) => Spent::Exceeded { retry_after },
-        Err(SpendError::Unavailable) => Spent::Unavailable,
-    }
 }
 
 /// The gateway, for the plugins of one request.

@@ -6,12 +6,13 @@ use std::{
     task::{Context, Poll},
 };
 
-use octelium_http::{Body, BodyError, Observe, Response, Source, TimeLimit};
+use octelium_http::{Body, BodyError, Observe, Response, Source, TimeLimit, memory::Pressure};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{
     exchange::Exchange,
     grpc::status::Status,
+    inbound::shed,
     observe::{access_log::AccessLog, telemetry::traffic::Stopwatch},
     protocol,
     respond::{Code, Rejection},
@@ -193,12 +194,13 @@ pub fn observe(guard: ResponseGuard, mut response: Response, deadline: Option<In
 /// The same for a stream or a download, which a stopping node must tell apart.
 fn observe_long(guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
     let (exchange, headers) = (&guard.0.exchange, &response.headers);
-    let is_llm = exchange.request.protocol.is_llm();
-    let is_stream = !is_llm && headers.is_live();
+    let (protocol, is_get) = (&exchange.request.protocol, exchange.request.method == http::Method::GET);
+    // The events that answer a POST are one result, which has an end and must not look complete before it.
+    let is_stream =
+        !protocol.is_llm() && if is_get || protocol.is_mcp() { headers.is_live() } else { headers.is_call() };
     exchange.guard.iter().for_each(|guard| guard.set_kind(if is_stream { Kind::Stream } else { Kind::Transfer }));
-    // The events that answer a POST are one result, which must not look complete.
     let is_subscription = is_stream
-        && exchange.request.method == http::Method::GET
+        && is_get
         && response.body.length().is_none()
         && headers.get("content-type").is_some_and(|found| found.starts_with(b"text/event-stream"))
         && !headers.contains_key("content-encoding");
@@ -282,6 +284,12 @@ impl Source for Guarded {
         self.check_access(cx)?;
         if self.is_timed_out(cx) {
             return Err(BodyError::Timeout);
+        }
+        if Pressure::EndLarge.is_reached()
+            && let Some(rejection) =
+                shed::slow_reader(&self.exchange.request, self.summary.body_bytes, self.body.length())
+        {
+            return Err(BodyError::Interrupted(self.exchange.outcome.rejection.insert(rejection).code));
         }
         self.body.poll_progress(cx).inspect_err(|error| self.record_error(*error))
     }

@@ -1,4 +1,4 @@
-//! Keeps one team, caller or Service from taking all of a pool (`docs/src/failure-modes.md`).
+//! Keeps one team, caller or Service from taking all of a pool (`docs/src/overload.md`).
 //!
 //! Seven eighths of a pool go to whoever comes first, at the price of one atomic addition. The last eighth is the
 //! reserve. Only there is it counted who holds what, and nobody gets more of it than leaves room for others.

@@ -109,8 +109,7 @@ impl Shutdown {
         let began = Instant::now();
         self.advance(Stage::Waiting);
         sleep(timeouts.requests).await;
-        let had_long_work = self.has_long_work();
-        self.log_long_work();
+        let had_long_work = self.log_long_work().await;
         self.wait_for_none(began + timeouts.long_work, |counts| counts.long).await;
         self.end_overdue().await;
         if had_long_work {
@@ -128,7 +127,7 @@ impl Shutdown {
         })
         .await;
         self.wait_for_none(began + timeouts.requests, |counts| counts.earlier).await;
-        self.log_long_work();
+        self.log_long_work().await;
         self.wait_for_none(deadline, |counts| counts.earlier_long).await;
         if self.is_restart() {
             let patience = deadline.min(began + QUIET_WITHIN);
@@ -177,10 +176,15 @@ impl Shutdown {
         self.wait_for_none(Instant::now() + work::SPREAD + LAST_BYTES_WITHIN, |counts| counts.overdue).await;
     }
 
-    fn log_long_work(&self) {
-        if self.has_long_work() {
+    /// Returns whether there is any.
+    async fn log_long_work(&self) -> bool {
+        // A busy worker may not have counted yet.
+        self.wait_for_none(Instant::now() + LAST_REQUESTS_WITHIN, |_| 0).await;
+        let has_long_work = self.has_long_work();
+        if has_long_work {
             tracing::info!("waiting for model calls and other long work, until modelDrainTimeout or a second signal");
         }
+        has_long_work
     }
 
     /// Returns whether all workers have counted none in the current stage before the deadline.

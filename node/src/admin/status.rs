@@ -12,7 +12,7 @@ use octelium_consensus::Replica;
 use octelium_control::nodes;
 use serde::{Deserialize, Serialize};
 
-use crate::served::Served;
+use crate::{served::Served, telemetry::metrics::readiness::Majority};
 
 /// The status of a node. Its fields are those of the JSON form.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub struct Status {
     pub log_index: u64,
     /// The last one that it applied.
     pub applied_index: u64,
-    /// How long ago a leader with a majority confirmed what this node goes by; absent: not since its start.
+    /// How long ago a leader with a majority confirmed what this node goes by; absent if that is unknown.
     pub view_age_milliseconds: Option<u64>,
     /// All nodes of the cluster, this one included.
     pub members: Vec<Member>,
@@ -69,7 +69,13 @@ impl Served {
     async fn cluster(&self, replica: &Replica) -> Cluster {
         let peers = self.sources.get().map(|sources| sources.views.peers.all()).unwrap_or_default();
         let peers: &BTreeMap<_, _> = &peers;
-        nodes::look(replica, peers).await
+        let mut cluster = nodes::look(replica, peers).await;
+        if let Some(sources) = self.sources.get().filter(|_| !cluster.warning.is_empty())
+            && let Majority::Lost { advice: Some(advice) } = &*sources.majority.lock()
+        {
+            cluster.warning = format!("no majority: {advice}");
+        }
+        cluster
     }
 
     /// What keeps the cluster from deciding anything, and what helps; empty: nothing.

@@ -96,7 +96,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_DRAIN_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub drain_timeout: Option<String>,
-    /// Longer time that model calls get to finish when the node stops [default: 15m, or `drainTimeout` if that is set]
+    /// Longer time that model calls, tool calls and transfers get to finish when the node stops [default: 15m, or `drainTimeout` if that is set]
     #[arg(long, env = "OCTELIUM_NODE_MODEL_DRAIN_TIMEOUT", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub model_drain_timeout: Option<String>,
@@ -148,16 +148,20 @@ pub struct Settings {
     /// Maximum number of requests in flight from one address [default: 2000]
     #[arg(long, env = "OCTELIUM_NODE_REQUESTS_PER_ADDRESS_MAX", value_name = "N")]
     pub requests_per_address_max: Option<usize>,
-    /// Maximum total size of buffered request bodies [default: a third of the machine's or container's memory, or a quarter below 1 GiB]
+    /// Memory that the node may use. It sizes its pools by this, and sheds load when it gets near [default and maximum: the memory of
+    /// the container or machine]
+    #[arg(long, env = "OCTELIUM_NODE_MEMORY_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
+    #[serde(default, deserialize_with = "size")]
+    pub memory_bytes_max: Option<usize>,
+    /// Maximum total size of buffered request bodies [default: a third of the node's memory, or a quarter below 1 GiB]
     #[arg(long, env = "OCTELIUM_NODE_BUFFERED_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub buffered_bytes_max: Option<usize>,
-    /// Maximum total size of the responses that cache plugins store [default: 128MiB, or an eighth of the container's memory if that
-    /// is less]
+    /// Maximum total size of the responses that cache plugins store [default: 128MiB, at most 1/16 of the node's memory]
     #[arg(long, env = "OCTELIUM_NODE_CACHE_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub cache_bytes_max: Option<usize>,
-    /// Memory for the stored responses of translated models; 0 stores none [default: 256MiB, at most a sixteenth of a container's memory]
+    /// Memory for the stored responses of translated models; 0 stores none [default: 256MiB, at most 1/16 of the node's memory]
     #[arg(long, env = "OCTELIUM_NODE_CONVERSATION_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub conversation_bytes_max: Option<usize>,
@@ -165,7 +169,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_CONVERSATION_RETENTION", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub conversation_retention: Option<String>,
-    /// Memory for the prompts and answers of Services with recordContent; 0 records none [default: 64MiB, at most a sixteenth of a container's memory]
+    /// Memory for the prompts and answers of Services with recordContent; 0 records none [default: 64MiB, at most 1/32 of the node's memory]
     #[arg(long, env = "OCTELIUM_NODE_RECORDED_CONTENT_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub recorded_content_bytes_max: Option<usize>,
@@ -277,8 +281,7 @@ pub struct Settings {
     /// /etc/resolv.conf]
     #[arg(long, env = "OCTELIUM_NODE_TUNNEL_RESOLVERS", value_delimiter = ',', value_name = "ADDRESS")]
     pub tunnel_resolvers: Option<Vec<String>>,
-    /// Maximum total size of the buffers of connections inside tunnels [default: 1GiB, or a quarter of the container's memory if
-    /// that is less]
+    /// Maximum total size of the buffers of connections inside tunnels [default: 1GiB, at most 1/8 of the node's memory]
     #[arg(long, env = "OCTELIUM_NODE_TUNNEL_BUFFER_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub tunnel_buffer_bytes_max: Option<usize>,

@@ -11,7 +11,10 @@ use octelium_actors::{
 };
 use octelium_api::user::Approval;
 use octelium_control::{ClientInfo, Control, PrivateCause, approvals::RequestError, login::Asserted, oauth2};
-use octelium_http::{Body, CollectError, Response};
+use octelium_http::{
+    Body, CollectError, Response,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy,
     built_in::{BuiltInEndpoints, Notice, ResponseFuture, SessionFuture},
@@ -216,6 +219,24 @@ impl ControlEndpoints {
             record_assertion(exchange, asserted);
         }
         Ok(answer.map(Body::full).into())
+    }
+
+    pub(crate) fn occupancy(&self) -> [Occupancy; 3] {
+        [
+            Occupancy::from_free("logins", WhenFull::Wait, self.logins.available_permits(), LOGINS_MAX),
+            Occupancy::from_free(
+                "detached_changes",
+                WhenFull::Refuse,
+                self.detached_changes.available_permits(),
+                DETACHED_CHANGES_MAX,
+            ),
+            Occupancy::from_free(
+                "token_waiters",
+                WhenFull::Refuse,
+                self.token_waits.available_permits(),
+                TOKEN_WAITS_MAX,
+            ),
+        ]
     }
 }
 

@@ -22,6 +22,7 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     socket.set_reuse_port(true)?;
     socket.set_nonblocking(true)?;
     socket.set_tcp_nodelay(true)?; // accepted connections inherit it
+    octelium_proxy::upstream::forward::buffers::limit_unsent(&socket);
     socket.bind(&address.into())?;
     Ok(socket)
 }

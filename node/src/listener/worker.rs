@@ -170,7 +170,10 @@ pub fn start(
         monitor.essential_thread(|| {
             let mut builder = Builder::new_current_thread();
             // Blocking threads parse large JSON bodies.
-            builder.enable_all().max_blocking_threads(16).on_thread_unpark(octelium_http1::clock::start_round);
+            builder
+                .enable_all()
+                .max_blocking_threads(octelium_proxy::inbound::body::THREADS_MAX)
+                .on_thread_unpark(octelium_http1::clock::start_round);
             let runtime = builder.build_local(LocalOptions::default())?;
             runtime.block_on(run(index, parts, sockets, opened, tunnels, &monitor))
         })
@@ -303,7 +306,7 @@ async fn flush_and_sweep(server: Rc<Server>, index: usize) {
         if now >= gauges_due {
             gauges_due = now + GAUGES_EVERY;
             if access_log.options().metrics {
-                server.parts.gauges[index].publish(forwarder);
+                server.parts.gauges[index].publish(&server.proxy, &server.control.occupancy());
             }
         }
         if now >= sweep_due {

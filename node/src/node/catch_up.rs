@@ -3,19 +3,23 @@
 use std::{future::pending, net::IpAddr, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use octelium_consensus::Replica;
+use octelium_consensus::{Freshness, Replica};
 use octelium_control::Control;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    cluster::{ClusterStart, Membership},
-    tasks::Monitor,
+    cluster::{ClusterStart, Membership, contacts::LastContacts},
+    tasks::{Monitor, Tasks},
+    telemetry::metrics::readiness::Majority,
 };
 
 /// Nodes that start together find each other within this time.
 const MAJORITY_WITHIN: Duration = Duration::from_secs(1);
 /// A majority that answers has this long to elect a leader and bring the node up to date.
 const LEADER_WITHIN: Duration = Duration::from_secs(10);
+/// A node that has answered within this time counts as running.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// Resolves when the node should serve what it stored. A new node, a removed one and a copy go on waiting.
@@ -30,6 +34,33 @@ pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica) {
             return;
         }
     }
+}
+
+/// Keeps a node unready that is only behind a majority which answers, so that a rolling restart waits for it.
+pub fn follow_majority(
+    replica: &Replica,
+    freshness: &Freshness,
+    contacts: &LastContacts,
+    tasks: &mut Tasks,
+) -> Arc<Mutex<Majority>> {
+    let (replica, freshness, contacts) = (replica.clone(), freshness.clone(), contacts.clone());
+    let is_behind = move || {
+        let answers = |node| node == replica.node_id() || contacts.silent(node).is_some_and(|it| it < SILENT_AFTER);
+        let voters = replica.known_members().into_iter().filter(|member| member.is_voter);
+        let (running, silent): (Vec<_>, Vec<_>) = voters.partition(|voter| answers(voter.id));
+        !freshness.has_caught_up() && running.len() > silent.len()
+    };
+    if !is_behind() {
+        return Arc::default();
+    }
+    let majority = Arc::new(Mutex::new(Majority::Elsewhere));
+    tasks.finishing("majority", (is_behind, majority.clone()), |(is_behind, majority)| async move {
+        while is_behind() {
+            sleep(AGAIN_AFTER).await;
+        }
+        *majority.lock() = Majority::Unknown;
+    });
+    majority
 }
 
 /// What each start writes to the log.

@@ -5,7 +5,6 @@ use std::{net::UdpSocket, sync::Arc};
 
 use anyhow::{Context, Result};
 use octelium_consensus::SealingKey;
-use octelium_proxy::inbound::body;
 
 use crate::{
     admin::socket::AdminSocket,
@@ -50,7 +49,7 @@ pub async fn start(config: &Config) -> Result<Claimed> {
     let operator = Operator::new(config, certificates.clone()).await?;
     let open_max = descriptors::raise();
     time_zones::prefer_newer();
-    body::limit_buffers(config.buffered_bytes_max.unwrap_or_else(memory::for_bodies));
+    memory::divide(config);
     let served = Arc::new(Served { domain: config.domain.clone(), ..Served::default() });
     let startup = served.startup.clone();
     let pod = Pod::new(config, &operator, &served)?;

@@ -8,13 +8,20 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use octelium_control::{Control, Hooks, callers_ca};
+use octelium_http::memory;
 use octelium_proxy::{
     llm::{content, conversations::Conversations},
     mcp,
     rehearsal::Offline,
 };
+use parking_lot::Mutex;
 
-use super::{authorities::Authorities, catch_up::Announcement, claim::Claimed, replicate::Replicated};
+use super::{
+    authorities::Authorities,
+    catch_up::{self, Announcement},
+    claim::Claimed,
+    replicate::Replicated,
+};
 use crate::{
     certificates::{self, Certificates, lint::CertificateLinter},
     cluster::{ClusterStart, Membership},
@@ -22,13 +29,14 @@ use crate::{
     data_dir::{CA, ROOT_TOKEN, SEALING_KEY, write},
     operator,
     outbound::SharedClient,
-    system::memory,
     tasks::Tasks,
+    telemetry::metrics::readiness::Majority,
 };
 
 pub struct ControlPlane {
     pub control: Control,
     pub membership: Option<Arc<Membership>>,
+    pub majority: Arc<Mutex<Majority>>,
     pub root_token: Option<String>,
     pub is_new_cluster: bool,
     pub ca_file: PathBuf,
@@ -47,13 +55,13 @@ pub async fn start(
     tasks: &mut Tasks,
 ) -> Result<ControlPlane> {
     let mcp = Arc::<mcp::Memory>::default();
-    let content_bytes_max = config.recorded_content_bytes_max.unwrap_or_else(memory::for_recorded_content);
+    let content_bytes_max = config.recorded_content_bytes_max.unwrap_or(memory::RECORDED_CONTENT.bytes());
     let content = Arc::new(content::Store::new(content_bytes_max, replicated.views.routes.clone()));
     tasks.restarting("recorded_content", content.clone(), content::Store::sweep);
     let hooks = hooks(config, claimed, replicated, mcp.clone(), content.clone());
-    let Claimed { certificates: given, pod, entering, sealing, addresses, .. } = claimed;
+    let Claimed { certificates: given, pod, entering, sealing, addresses, served, .. } = claimed;
     let Replicated { replica, server, views, has_caught_up, .. } = replicated;
-    let conversation_bytes_max = config.conversation_bytes_max.unwrap_or_else(memory::for_conversations);
+    let conversation_bytes_max = config.conversation_bytes_max.unwrap_or(memory::CONVERSATIONS.bytes());
     let conversations = Conversations::start(replica.clone(), conversation_bytes_max, config.conversation_retention);
     tasks.restarting("conversations", conversations.clone(), Conversations::sweep);
     let control =
@@ -81,9 +89,13 @@ pub async fn start(
             announcement.send_when_caught_up(monitor)
         });
     }
-    if let Some(pod) = pod {
-        Box::pin(pod.settle(replica, &control, tasks)).await?;
-    }
+    let majority = match pod {
+        Some(pod) => {
+            Box::pin(pod.settle(replica, &control, &views.freshness, tasks)).await?;
+            Arc::new(Mutex::new(Majority::Elsewhere))
+        }
+        None => catch_up::follow_majority(replica, &views.freshness, &served.contacts, tasks),
+    };
     let token_file = config.data_dir.join(ROOT_TOKEN);
     // Only the node that founded the cluster writes the token, not those that joined it. Nobody could read it
     // in a pod, where `octelium-node rescue` makes one.
@@ -124,8 +136,26 @@ pub async fn start(
         certificates::secrets::follow(given, control)
     });
     tasks.restarting("user_tokens", control.clone(), Control::end_connections);
+    if membership.is_some() {
+        tasks.finishing("owner_key", control.clone(), Control::prepare_owner_key);
+    }
     tasks.restarting("notifiers", control.clone(), Control::notify);
-    Ok(ControlPlane { control, membership, root_token, is_new_cluster, ca_file, resolver, mcp, conversations, content })
+    tasks.restarting("outages", (control.clone(), config.data_dir.join("outages")), |(control, path)| {
+        control.announce_outages(path)
+    });
+    tasks.restarting("disk_probe", replica.clone(), |replica| replica.probe_disk());
+    Ok(ControlPlane {
+        control,
+        membership,
+        majority,
+        root_token,
+        is_new_cluster,
+        ca_file,
+        resolver,
+        mcp,
+        conversations,
+        content,
+    })
 }
 
 fn hooks(
@@ -150,6 +180,7 @@ fn hooks(
         linter: Some(Arc::new(CertificateLinter { certificates: given.clone(), feed: replicated.replica.watch() })),
         certificates: Some(Box::new(move |control| certificates::list::rows(control, &given))),
         user_token_client: Some(Arc::new(client())),
+        task_restarts: claimed.served.monitor.restarts.clone(),
         notifier_client: Some(Arc::new(client())),
         login_clients: Some(Box::new(move |control, tls| {
             Ok(Arc::new(certificates::client::with_settings(client(), control, tls)?))

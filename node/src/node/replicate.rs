@@ -85,7 +85,10 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) ->
     }
     tasks.restarting("view_age", (freshness.clone(), replica.clone()), |(freshness, replica)| freshness.keep(replica));
     served.startup.set("it is opening its ports");
-    let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or_else(memory::for_cache)));
+    let cache = Arc::new(cache::Store::new(config.cache_bytes_max.unwrap_or(octelium_http::memory::CACHE.bytes())));
+    tasks.restarting("memory", (config.memory_bytes_max, cache.clone()), |(bytes_max, cache)| {
+        memory::watch(bytes_max, cache)
+    });
     let journal_directory = Some(config.data_dir.join("journal"));
     let views = Views {
         cache,

@@ -88,6 +88,7 @@ pub async fn start(
     let (tunnels, of_workers) = Tunnels::start(config, parts, tasks)?;
     let inlet = tunnels.inlet.clone();
     served.handlers.relayed.set(Box::new(move |relayed| inlet.send(Work::Relayed(Box::new(relayed))))).ok();
+    let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
     let sources = metrics::Sources {
         tunnels,
         replica: replica.clone(),
@@ -99,18 +100,27 @@ pub async fn start(
         totals: writer.totals(),
         telemetry: Arc::default(),
         workers: (0..config.workers).map(|_| WorkerGauges::default()).collect(),
+        pool_owners: metrics::pools::Owners {
+            control: control.clone(),
+            certificates: plane.resolver.clone(),
+            local_limits: Arc::default(),
+            mcp: plane.mcp.clone(),
+            conversations: plane.conversations.clone(),
+            content: plane.content.clone(),
+            recent_records: ring.clone(),
+            access_log_bytes: writer.queued_bytes(),
+        },
         raft_times: raft_times.clone(),
         lost_records: writer.lost(),
         notifications: control.notification_counts(),
         certificates: certificates.clone(),
         objects_not_ready: claimed.operator.objects_not_ready.clone(),
         leaving: left,
-        is_majority_lost: Arc::default(),
+        majority: plane.majority.clone(),
     };
     let exporter = Exporter::start(config, sources.clone(), sealing.clone(), tasks.monitor.clone());
     let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
     tasks.restarting("audit", (control.clone(), sources.clone()), |(control, sources)| audit::send(control, sources));
-    let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
     control.set_recent_records(Recent {
         node: replica.node_id(),
         ring: ring.clone(),
@@ -121,7 +131,8 @@ pub async fn start(
     let parts = Parts { kubernetes: claimed.operator.follow_endpoints(tasks), ..parts };
     parts.kubernetes.wait_for_all().await;
     // Another node may have taken the same addresses before this one listens, and have opened them since.
-    for Listen { address, .. } in addresses {
+    for Listen { address, .. } in addresses.iter().filter(|listen| !crate::system::handover::is_adopted(listen.address))
+    {
         probe(*address).with_context(|| format!("listening on {address}"))?;
     }
     let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
@@ -160,7 +171,7 @@ fn worker_parts(
     let control = plane.control.clone();
     Parts {
         views: sources.views.clone(),
-        local_limits: Arc::default(),
+        local_limits: sources.pool_owners.local_limits.clone(),
         rate_limit_wait: config.rate_limit_wait,
         budget_wait: config.budget_wait,
         records: Records {

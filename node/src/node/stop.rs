@@ -44,7 +44,15 @@ impl Node {
             self.serving.sources.tunnels.stop().await;
         }
         let (began, timeouts) = (Instant::now(), self.drain_timeouts);
-        shutdown.unless_forced(Box::pin(shutdown.wind_down(timeouts))).await;
+        let failure = tokio::select! {
+            _ = shutdown.unless_forced(Box::pin(shutdown.wind_down(timeouts))) => None,
+            reason = self.replica.failed() => Some(reason),
+            reason = self.supervisor.gave_up() => Some(reason),
+            reason = self.tasks.monitor.failed() => Some(reason),
+        };
+        if let Some(reason) = failure {
+            tracing::error!(reason, "the node can't go on serving while it waits");
+        }
         // It may have been elected meanwhile.
         shutdown.unless_forced(step_down()).await;
         let deadline = match shutdown.is_restart() {
@@ -108,7 +116,11 @@ impl Node {
                 tracing::warn!("the last telemetry may be lost: a restart doesn't wait for slow receivers");
             }
         };
+        // A restart keeps its part of the slots.
+        let slots =
+            (!shutdown.0.is_restart()).then(|| Box::pin(sources.views.slots.release(&self.replica, &self.freshness)));
         tokio::join!(
+            OptionFuture::from(slots),
             sources.tunnels.table.stopped(),
             self.writer.finish(),
             telemetry,

@@ -1,6 +1,8 @@
 //! Tells the workers which pods are behind Kubernetes Services. Every node does this, whether it leads or not.
 
-use std::{net::SocketAddr, sync::Arc};
+mod stored;
+
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use octelium_http::client::Destinations;
 use octelium_k8s::{
@@ -8,6 +10,7 @@ use octelium_k8s::{
     endpoints::{self, Change},
 };
 use octelium_proxy::upstream::forward::kubernetes::{KubernetesServices, Port, Services};
+use tokio::sync::watch;
 
 use super::Operator;
 use crate::tasks::Tasks;
@@ -19,9 +22,10 @@ impl Operator {
         let known = Arc::new(KubernetesServices::new(&settings.upstream_namespaces, settings.serves_routes()));
         let listed = settings.upstream_namespaces.iter().cloned().map(Some);
         for namespace in listed.chain(settings.serves_routes().then_some(None)) {
-            let args = (release.clone(), namespace, known.clone());
-            tasks.restarting("kubernetes_endpoints", args, |(release, namespace, known)| {
-                follow(release, namespace, known)
+            let file = stored::path(&self.data_dir, namespace.as_deref());
+            let args = (release.clone(), namespace, file, known.clone());
+            tasks.restarting("kubernetes_endpoints", args, |(release, namespace, file, known)| {
+                follow(release, namespace, file, known)
             });
         }
         known
@@ -29,22 +33,26 @@ impl Operator {
 }
 
 /// `only`: a namespace that an administrator has listed, or `None` for all.
-async fn follow(release: Release, only: Option<String>, known: Arc<KubernetesServices>) {
+async fn follow(release: Release, only: Option<String>, file: PathBuf, known: Arc<KubernetesServices>) {
     let mut services = Services::default();
-    let following = endpoints::follow(release, only.clone(), |changes| match changes {
+    let (in_use, to_store) = watch::channel(None);
+    let last = stored::load(file.clone()).await;
+    let following = endpoints::follow(release, only.clone(), last, |changes| match changes {
         Ok(changes) => {
             for Change { namespace, name, ports } in changes {
                 let ports = ports.map(|all| all.into_iter().map(|one| port(one, only.is_some())).collect());
                 services.set(&namespace, &name, ports);
             }
             known.publish(only.as_deref(), Ok(services.clone()));
+            in_use.send_replace(Some(services.clone()));
         }
         Err(error) => {
             services = Services::default();
             known.publish(only.as_deref(), Err(error.to_string()));
+            in_use.send_replace(None);
         }
     });
-    following.await;
+    tokio::join!(Box::pin(following), stored::keep(file, to_store));
 }
 
 fn port(endpoints::Port { number, name, addresses }: endpoints::Port, is_listed: bool) -> Port {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::Result;
-use octelium_consensus::{Level, Replica};
+use octelium_consensus::{Freshness, Level, Replica};
 use octelium_control::Control;
 use zeroize::Zeroizing;
 
@@ -25,7 +25,7 @@ impl Pod {
         match *self {}
     }
 
-    pub(crate) async fn settle(&self, _: &Replica, _: &Control, _: &mut Tasks) -> Result<()> {
+    pub(crate) async fn settle(&self, _: &Replica, _: &Control, _: &Freshness, _: &mut Tasks) -> Result<()> {
         match *self {}
     }
 

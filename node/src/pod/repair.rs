@@ -9,7 +9,7 @@ use octelium_k8s::members::{record::Record, roster::Roster};
 use tokio::{sync::oneshot, time::sleep};
 use zeroize::Zeroizing;
 
-use super::{Pod, RETRY_DELAY, Replaced, peers::Cluster, volume::Marker, watch::HEARTBEAT_TIMEOUT};
+use super::{Pod, RETRY_DELAY, Replaced, majority::HEARTBEAT_TIMEOUT, peers::Cluster, volume::Marker};
 use crate::{
     data_dir::{self, BACKUP},
     served::Served,

@@ -23,6 +23,11 @@ pub fn refuse_huge_pages() {
 pub async fn release_freed() -> ! {
     loop {
         tokio::time::sleep(RELEASE_EVERY).await;
-        drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
+        release();
     }
+}
+
+/// Has what was freed more than a second ago given back now.
+pub(super) fn release() {
+    drop(black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
 }

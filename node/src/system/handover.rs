@@ -150,7 +150,8 @@ pub fn addresses() -> Vec<SocketAddr> {
 
 /// Whether a socket at one address keeps others from listening at the other.
 pub fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
-    one.port() == other.port() && (one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified())
+    let covers = |all: SocketAddr, part: SocketAddr| all.ip().is_unspecified() && (all.is_ipv6() || part.is_ipv4());
+    one.port() == other.port() && (one.ip() == other.ip() || covers(one, other) || covers(other, one))
 }
 
 /// The previous program's sockets at one address.
@@ -168,7 +169,7 @@ pub fn take(address: SocketAddr) -> Inherited {
         for (at, socket) in state.inherited.extract_if(.., |(at, _)| overlap(*at, address)) {
             match socket.is_listener() {
                 Ok(true) if at == address => taken.listeners.push(socket),
-                Ok(false) => taken.connections.push(socket.into()),
+                Ok(false) if at.is_ipv4() == address.is_ipv4() => taken.connections.push(socket.into()),
                 _ => {}
             }
         }

@@ -1,71 +1,113 @@
-//! How much memory the system leaves to this process, as containers limit it: control groups of version 1 and 2.
+//! Compares the memory that the process uses with what it can have, and publishes the [`Pressure`] by which it sheds load.
 
-use std::{fs, path::Path};
+mod sockets;
+mod usage;
+
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use octelium_actors::cache::Store;
+use octelium_http::memory::{self, Pressure};
+use octelium_proxy::inbound::body;
+use parking_lot::Mutex;
 
-const GIB: u64 = 1 << 30;
+use self::sockets::Sockets;
+pub use self::usage::Usage;
+use super::allocator;
+use crate::config::Config;
 
-/// The default limit for buffered bodies.
-pub fn for_bodies() -> usize {
-    let installed = fs::read_to_string("/proc/meminfo").ok().and_then(|text| installed(&text));
-    // Version 1 shows a huge number for no limit, so a limit alone isn't enough to go by.
-    let bytes = part_for_bodies(installed.unwrap_or(GIB).min(limit().unwrap_or(u64::MAX)));
-    tracing::debug!(bytes, "the default of bufferedBytesMax");
-    usize::try_from(bytes).unwrap_or(usize::MAX / 4)
+/// A step ends this many percentage points below where it begins.
+const HYSTERESIS_PERCENT: u64 = 5;
+/// How fast memory is assumed to fill. The next reading comes before it could be full.
+const FILL_BYTES_PER_MILLISECOND: u64 = 2 << 20;
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The allocator takes a second to give memory back, so the cache's last halving shows only then.
+const HALVE_EVERY: Duration = Duration::from_millis(1500);
+
+static LATEST: Mutex<Usage> = Mutex::new(Usage { used: 0, limit: 0, available: 0 });
+
+/// The latest reading.
+pub fn usage() -> Usage {
+    *LATEST.lock()
 }
 
-/// The rest of the program needs a larger part of a small memory.
-fn part_for_bodies(memory: u64) -> u64 {
-    if memory < GIB { memory / 4 } else { memory / 3 }
+/// Fits the pools to the limit.
+pub fn divide(config: &Config) {
+    let usage = Usage::read(Path::new("/"), config.memory_bytes_max, 0);
+    *LATEST.lock() = usage;
+    tracing::debug!(bytes = usage.limit, "the limit of memory");
+    let limit = usize::try_from(usage.limit).unwrap_or(usize::MAX);
+    memory::set_limit(limit, config.workers);
+    body::limit_buffers(config.buffered_bytes_max.unwrap_or(memory::for_bodies(limit)));
 }
 
-/// The machine's memory in bytes (proc_meminfo(5)).
-fn installed(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    total.strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
+/// Runs until it is dropped. `bytes_max` is the setting `memoryBytesMax`.
+pub async fn watch(bytes_max: Option<usize>, cache: Arc<Store>) {
+    let mut monitor = Monitor { bytes_max, cache, sockets: Sockets::default(), halved_at: None };
+    loop {
+        let checking = tokio::task::spawn_blocking(move || {
+            monitor.check();
+            monitor
+        });
+        let Ok(checked) = checking.await else { return };
+        monitor = checked;
+        let until_full = Duration::from_millis(usage().available / FILL_BYTES_PER_MILLISECOND);
+        tokio::time::sleep(until_full.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+    }
 }
 
-/// The default limit for stored responses: at most an eighth of the memory.
-pub fn for_cache() -> usize {
-    limit().and_then(|limit| usize::try_from(limit / 8).ok()).unwrap_or(usize::MAX).min(Store::BYTES_DEFAULT)
+struct Monitor {
+    bytes_max: Option<usize>,
+    cache: Arc<Store>,
+    sockets: Sockets,
+    halved_at: Option<Instant>,
 }
 
-/// The default limit for the conversations of translated models: at most a sixteenth of the memory.
-pub fn for_conversations() -> usize {
-    limit().and_then(|limit| usize::try_from(limit / 16).ok()).unwrap_or(usize::MAX).min(256 << 20)
+impl Monitor {
+    fn check(&mut self) {
+        let in_sockets = self.sockets.bytes(usage().limit);
+        let usage = Usage::read(Path::new("/"), self.bytes_max, in_sockets);
+        *LATEST.lock() = usage;
+        let pressure = pressure_at(usage.percent(), Pressure::current());
+        if pressure.publish() != pressure {
+            announce(pressure, usage);
+        }
+        match pressure {
+            Pressure::None => return self.cache.restore(),
+            Pressure::ShrinkCaches if self.halved_at.is_some_and(|at| at.elapsed() < HALVE_EVERY) => {}
+            _ => {
+                self.cache.halve();
+                self.halved_at = Some(Instant::now());
+            }
+        }
+        allocator::release();
+    }
 }
 
-/// The default limit for recorded prompts and answers: at most a sixteenth of the memory.
-pub fn for_recorded_content() -> usize {
-    for_conversations().min(64 << 20)
+fn pressure_at(percent: u64, before: Pressure) -> Pressure {
+    let steps = [(90, Pressure::EndLarge), (80, Pressure::RefuseLarge), (70, Pressure::ShrinkCaches)];
+    let holds = |&(from, step): &(u64, Pressure)| percent >= from - if step <= before { HYSTERESIS_PERCENT } else { 0 };
+    steps.into_iter().find(holds).map_or(Pressure::None, |(_, step)| step)
 }
 
-/// The default limit for the buffers of connections inside tunnels: at most a quarter of the memory.
-pub fn for_tunnels() -> usize {
-    limit().and_then(|limit| usize::try_from(limit / 4).ok()).unwrap_or(usize::MAX).min(1 << 30)
-}
-
-/// The lowest limit of its control groups, in bytes. `None`: there is none.
-fn limit() -> Option<u64> {
-    limit_of(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
-}
-
-/// `groups`: lines of `ID:CONTROLLERS:PATH`; version 2 names no controllers (cgroups(7)).
-fn limit_of(groups: &str, mounted: &Path) -> Option<u64> {
-    let limits = groups.lines().filter_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mounted.to_owned(), "memory.max"),
-            some if some.split(',').any(|one| one == "memory") => (mounted.join("memory"), "memory.limit_in_bytes"),
-            _ => return None,
-        };
-        // A group has the limits of those above it too. In a container the path may be the host's: only its root is there then.
-        let group = root.join(path.trim_start_matches('/'));
-        let groups = group.ancestors().take_while(|above| above.starts_with(&root));
-        groups.filter_map(|group| fs::read_to_string(group.join(file)).ok()?.trim().parse::<u64>().ok()).min()
-    });
-    limits.min()
+fn announce(pressure: Pressure, usage: Usage) {
+    let [used_mib, available_mib, limit_mib] = [usage.used, usage.available, usage.limit].map(|bytes| bytes >> 20);
+    let action = match pressure {
+        Pressure::None => return tracing::info!(used_mib, limit_mib, "the node has enough memory again"),
+        Pressure::ShrinkCaches => "shrinks its caches",
+        Pressure::RefuseLarge => "refuses large requests",
+        Pressure::EndLarge => "refuses large requests and ends large transfers",
+    };
+    tracing::warn!(
+        used_mib,
+        available_mib,
+        limit_mib,
+        "the node is short of memory, and {action}; if this lasts, give it more"
+    );
 }
 
 #[cfg(test)]
@@ -73,27 +115,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_grow_with_the_memory() {
-        assert_eq!(installed("MemTotal:       25165824 kB\nMemFree: 1 kB\n"), Some(24 * GIB));
-        assert_eq!(installed("MemTotal: much\n"), None);
-        assert_eq!([GIB / 4, GIB, 24 * GIB].map(|memory| part_for_bodies(memory) >> 20), [64, 341, 8192]);
-    }
-
-    #[test]
-    fn the_lowest_limit_of_both_versions_counts() {
-        let directory = tempfile::tempdir().unwrap();
-        let write = |path: &str, text: &str| {
-            let path = directory.path().join(path);
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text).unwrap();
-        };
-        let limit = |groups: &str| limit_of(groups, directory.path());
-        assert_eq!(limit("0::/pod/a\n"), None, "nothing is mounted");
-        write("pod/memory.max", "268435456\n");
-        write("pod/a/memory.max", "max\n");
-        assert_eq!(limit("0::/pod/a\n"), Some(256 << 20));
-        assert_eq!(limit("0::/\n"), None);
-        write("memory/memory.limit_in_bytes", "134217728\n");
-        assert_eq!(limit("12:cpu,cpuacct:/x\n9:memory:/docker/x\n0::/\n"), Some(128 << 20), "the host's path");
+    fn a_step_ends_below_where_it_begins() {
+        let mut pressure = Pressure::None;
+        let steps = [69, 70, 79, 80, 75, 90, 85, 84, 74, 65, 64, 100, 0].map(|percent| {
+            pressure = pressure_at(percent, pressure);
+            pressure as u8
+        });
+        assert_eq!(steps, [0, 1, 1, 2, 2, 3, 3, 2, 1, 1, 0, 3, 0]);
     }
 }

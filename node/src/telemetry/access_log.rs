@@ -29,7 +29,7 @@ use crate::{config::Output, tasks::Monitor};
 /// The spare capacity of a buffer for the record that fills it. Longer records make it grow.
 const RECORD_BYTES: usize = 4 << 10;
 /// The most bytes that wait for the writer. Excess records are dropped earlier, so that the others find room.
-const QUEUE_BYTES_MAX: usize = 10 << 20;
+pub(super) const QUEUE_BYTES_MAX: usize = 10 << 20;
 const EXCESS_BYTES_MAX: usize = 8 << 20;
 /// The same in buffers, of which few are full.
 const QUEUE_BUFFERS: usize = 4096;
@@ -95,6 +95,11 @@ impl Writer {
     /// How requests ended.
     pub fn totals(&self) -> Totals {
         self.totals.clone()
+    }
+
+    /// The bytes that wait to be written.
+    pub fn queued_bytes(&self) -> Arc<AtomicUsize> {
+        self.memory.queued_bytes.clone()
     }
 
     /// Records that were lost.

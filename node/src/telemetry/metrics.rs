@@ -1,6 +1,8 @@
 //! The node's metrics, for the Prometheus page and for OTLP. Their values are read when somebody asks.
 
 mod collect;
+pub mod pools;
+pub mod readiness;
 pub mod server;
 pub mod workers;
 
@@ -8,7 +10,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize},
     },
 };
 
@@ -43,6 +45,7 @@ pub struct Sources {
     pub telemetry: Arc<Telemetry>,
     /// What each worker says of itself.
     pub workers: Arc<[WorkerGauges]>,
+    pub pool_owners: pools::Owners,
     /// The durations of Raft.
     pub raft_times: RaftTimes,
     /// Records of the access log that were lost.
@@ -55,37 +58,13 @@ pub struct Sources {
     pub objects_not_ready: Option<Arc<AtomicUsize>>,
     /// Whether the node was told to stop.
     pub leaving: watch::Receiver<bool>,
-    /// Set by a pod that hears no leader and finds that no other pod does. It stays ready, for anonymous Services.
-    pub is_majority_lost: Arc<AtomicBool>,
+    /// Decides whether the node is ready while it hears no leader.
+    pub majority: Arc<Mutex<readiness::Majority>>,
 }
 
 impl fmt::Debug for Sources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sources").finish_non_exhaustive()
-    }
-}
-
-impl Sources {
-    /// Why callers should be sent to other nodes; `None`: this one serves.
-    pub fn unready(&self) -> Option<&'static str> {
-        if *self.leaving.borrow() {
-            return Some("stopping");
-        }
-        if self.replica.state().key(&octelium_consensus::drained_key(self.replica.node_id())).is_some() {
-            return Some("drained: `octeliumctl cluster drain` took this node out of service");
-        }
-        if self.is_majority_lost.load(Ordering::Relaxed) {
-            return None;
-        }
-        if self.replica.is_held_by_disk() {
-            return Some("disk full: this node can't store changes, so it misses revocations; free some space");
-        }
-        if self.replica.are_budgets_held_by_disk() {
-            return Some("disk full: this node can't store spending, so budgets are unavailable; free some space");
-        }
-        self.view_age
-            .is_too_old()
-            .then_some("view too old: no leader was heard within viewAgeMax; requests with a Session are refused")
     }
 }
 

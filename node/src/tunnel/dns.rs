@@ -9,6 +9,7 @@ use std::{
 };
 
 use octelium_actors::{router::Routes, view::View};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_tunnel::{
     Datagram, Stream, Tunnel,
     dns::{Answer, Query},
@@ -102,6 +103,10 @@ impl Dns {
         let labels = name.strip_suffix(&*routes.domain)?.strip_suffix("local.")?;
         let address = || routes.route(name).and_then(|route| routes.directory().address(route));
         (labels.is_empty() || labels.ends_with('.')).then(|| address().map_or(Answer::Unknown, Answer::Address))
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::from_free("tunnel_dns_queries", WhenFull::Refuse, self.forwarded.available_permits(), FORWARDED_MAX)
     }
 }
 

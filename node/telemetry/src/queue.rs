@@ -105,7 +105,8 @@ impl Queue {
         Self { receiver, signal, state: Mutex::default(), grown: Notify::new() }
     }
 
-    fn bytes_max(&self) -> usize {
+    /// `usize::MAX` if it has no limit of its own.
+    pub fn bytes_max(&self) -> usize {
         match self.signal {
             Signal::Logs => LOGS_BYTES_MAX,
             Signal::Traces => SPANS_BYTES_MAX,

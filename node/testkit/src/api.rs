@@ -263,10 +263,17 @@ pub fn by_name(name: &str) -> GetOptions {
     GetOptions { name: name.to_owned(), uid: String::new() }
 }
 
-/// One to two seconds from now, on the second: an end that is still ahead when it arrives.
+/// One to two seconds from now, on the second: an end that is usually still ahead when it arrives.
 pub fn soon_over() -> Timestamp {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     Timestamp { seconds: i64::try_from(now).unwrap() + 2, nanos: 0 }
+}
+
+/// Sets such an end, and a new one if a busy machine let it pass on its way.
+pub async fn end_soon<T>(mut set: impl AsyncFnMut(Timestamp) -> Result<T, Status>) {
+    let is_late = |status: &Status| violations(status).iter().any(|(_, text)| text == "is not in the future");
+    let attempt = async || Some(set(soon_over()).await).filter(|result| !result.as_ref().is_err_and(is_late));
+    crate::until("an end that is still ahead", attempt).await.unwrap();
 }
 
 pub fn deletion(name: &str) -> octelium_api::meta::DeleteOptions {

@@ -22,6 +22,7 @@ pub mod issuers;
 pub mod llm;
 pub mod lua;
 pub mod mcp;
+pub mod memory;
 pub mod metrics;
 pub mod nodes;
 pub mod people {

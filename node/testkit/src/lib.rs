@@ -6,6 +6,7 @@
 pub mod api;
 pub mod batches;
 pub mod browser;
+pub mod calendar;
 pub mod cluster;
 pub mod collector;
 pub mod fixtures;

@@ -97,6 +97,7 @@ impl Gateway {
     }
 
     pub async fn within(directory: TempDir, arguments: &[&str], environment: &[(&str, &str)]) -> Self {
+        crate::calendar::avoid_midnight().await;
         rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
         let node = Node::start(directory, arguments, environment).await;
         let api = node.process().api().await;

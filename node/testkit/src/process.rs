@@ -100,11 +100,12 @@ impl Process {
             &data,
             "--access-log",
             &log,
-            "--workers",
-            "1",
             "--listen",
             "http://127.0.0.1:0,https://127.0.0.1:0",
         ];
+        if !more.contains(&"--workers") {
+            arguments.extend(["--workers", "1"]);
+        }
         if !more.contains(&"--drain-timeout") {
             arguments.extend(["--drain-timeout", "2s"]);
         }

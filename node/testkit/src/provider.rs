@@ -79,6 +79,7 @@ pub struct Provider {
 
 impl Provider {
     pub async fn start(vendor: Vendor) -> Self {
+        crate::calendar::avoid_midnight().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let provider = Self { address, vendor, state: Arc::default(), gate: Arc::new(Semaphore::new(0)) };

@@ -201,8 +201,7 @@ async fn the_log_tells_what_the_end_of_the_node_cut_off() {
     connection.send(get("svc", "/").bytes()).await;
     until("the request at the upstream", async || (upstream.seen().len() == 1).then_some(())).await;
     let records = cluster.stop().await;
-    assert_eq!(records[0]["error"]["code"], "REQUEST_TIMEOUT", "{records:?}");
-    assert_eq!(records[0]["isAborted"], true);
+    assert_eq!(records[0]["error"]["code"], "NODE_STOPPING", "{records:?}");
 }
 
 /// What a call may do is asked again once its message is whole: who was shut out meanwhile finishes nothing.

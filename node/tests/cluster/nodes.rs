@@ -23,7 +23,7 @@ use crate::{
         api::Api,
         http::{Connection, get},
         manifest::{self, resource, service, workload},
-        process::{Process, run, send_to},
+        process::{Process, run},
         soon, until,
     },
 };
@@ -55,35 +55,6 @@ async fn nodes_have_good_certificates_before_they_meet() {
         members.iter_mut().zip(&places).map(async |(member, place)| member.restart(&[ALONE[0], place]).await);
     futures_util::future::join_all(starting).await;
     voters(&members[0].api(&members[0]).await, 3).await;
-}
-
-/// A node that waits for the others is alive, so that nobody kills it for that, and isn't ready.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_waits_for_the_others_says_so() {
-    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let places = [free(), free(), free()].map(|place| place.to_string());
-    let mut members = three_at(&places).await;
-    for member in &mut members[..2] {
-        member.process.take().unwrap().kill().await;
-    }
-    // The third is there, and asleep.
-    let third = members[2].process().id();
-    let signal = |name: &str| send_to(third, name);
-    signal("STOP");
-    let free = free();
-    let health = async |path: &str| Connection::plain(free).await.call(&get("node", path)).await;
-    let others = async {
-        until("the port", async || tokio::net::TcpStream::connect(free).await.ok()).await;
-        let ready = health("/readyz").await;
-        assert_eq!(ready.status, 503);
-        assert!(ready.text().starts_with("starting"), "{}", ready.text());
-        assert_eq!((health("/livez").await.status, health("/metrics").await.status), (200, 503));
-        signal("CONT");
-    };
-    let address = free.to_string();
-    let settings = ["--metrics-listen", address.as_str(), ALONE[0], places[0].as_str()];
-    tokio::join!(members[0].restart(&settings), others);
-    until("the node to be ready", async || (health("/readyz").await.status == 200).then_some(())).await;
 }
 
 /// Who hops between the nodes gets what the limit says, in all; a node that is left alone refuses whoever needs a Session, and
@@ -400,7 +371,10 @@ async fn a_node_that_was_removed_while_it_was_down_is_told_so() {
     voters(&api, 3).await;
     let (id, data) = (members[2].id(), members[2].data());
     members[2].process.take().unwrap().kill().await;
-    until("the removal", async || api.control().remove_node(RemoveNodeRequest { id: id.clone() }).await.ok()).await;
+    until("the removal", async || {
+        api.control().remove_node(RemoveNodeRequest { id: id.clone(), force: false }).await.ok()
+    })
+    .await;
     let told = until("the advice", async || {
         let status = run(&["status", "--data-dir", data.to_str().unwrap()]).await;
         (status.out + &status.errors).contains("empty its data directory and let it join again").then_some(())

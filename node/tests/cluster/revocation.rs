@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use crate::support::{
-    api::{Login, deletion, soon_over},
+    api::{Login, deletion, end_soon},
     cluster::Cluster,
     http::{Call, Connection, full, get, post},
     manifest::{merge, only, resource, rule, service, workload},
@@ -284,7 +284,14 @@ async fn withdraw(cluster: &Cluster, way: &str, login: &Login, session: &str) {
         "session-rejected" => {
             session_spec(|spec| spec.state = octelium_api::core::session::spec::State::Rejected.into()).await;
         }
-        "session-expired" => session_spec(|spec| spec.expires_at = Some(soon_over())).await,
+        "session-expired" => {
+            end_soon(async |end| {
+                let mut session = cluster.api.session_of(cluster, &login.access).await;
+                session.spec.as_mut().unwrap().expires_at = Some(end);
+                cluster.api.core().update_session(session).await
+            })
+            .await
+        }
         "user-locked" => set_lock(cluster, "User", "alice", true).await,
         "user-disabled" => {
             let mut user = workload("alice");
@@ -296,9 +303,12 @@ async fn withdraw(cluster: &Cluster, way: &str, login: &Login, session: &str) {
             drop(cluster.api.apply(&[resource("Credential", &login.credential, spec)]).await);
         }
         "credential-expired" => {
-            let mut credential = cluster.api.get_credential(&login.credential).await;
-            credential.spec.as_mut().unwrap().expires_at = Some(soon_over());
-            drop(core.update_credential(credential).await.unwrap());
+            end_soon(async |end| {
+                let mut credential = cluster.api.get_credential(&login.credential).await;
+                credential.spec.as_mut().unwrap().expires_at = Some(end);
+                cluster.api.core().update_credential(credential).await
+            })
+            .await;
         }
         "credential-deleted" => drop(core.delete_credential(deletion(&login.credential)).await.unwrap()),
         "user-deleted" => drop(core.delete_user(deletion("alice")).await.unwrap()),

@@ -354,7 +354,7 @@ async fn no_request_fails_while_nodes_come_go_and_restart() {
         until("callers to be sent elsewhere", async || (!balancer.has(http)).then_some(())).await;
         let exit = member.process.take().unwrap().signal("TERM").await;
         assert_eq!(exit.code, Some(0), "{}", exit.errors);
-        api.control().remove_node(RemoveNodeRequest { id }).await.unwrap();
+        api.control().remove_node(RemoveNodeRequest { id, force: false }).await.unwrap();
         balancer.nodes.lock().retain(|(_, known)| *known != http);
         seen.go_on().await;
     }

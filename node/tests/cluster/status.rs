@@ -16,6 +16,7 @@ use crate::{
     ports::free,
     support::{
         cluster::DOMAIN,
+        http::{Connection, get},
         process::{client_program, run},
         until,
     },
@@ -113,30 +114,34 @@ async fn a_node_without_a_majority_tells_who_is_missing() {
     );
 }
 
-/// From the first moment on, also while the node waits for others at its start.
+/// Its probes tell a load balancer which callers it can serve, and nobody kills it meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_waits_at_its_start_tells_for_what() {
+async fn a_node_that_starts_without_a_majority_is_ready_for_what_it_can_serve() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let places = [free(), free(), free()].map(|place| place.to_string());
     let mut members = three_at(&places).await;
-    for member in &mut members {
+    let [first, second, third] = &mut members[..] else { unreachable!() };
+    for member in [&mut *second, &mut *third] {
         member.process.take().unwrap().kill().await;
     }
-    let [first, second, _] = &mut members[..] else { unreachable!() };
-    let data = first.data().display().to_string();
-    let others = async {
-        let waiting = until("the node to miss the others", async || {
-            let exit = run(&["status", "--data-dir", &data, "-o", "json"]).await;
-            let status: Value = serde_json::from_str(&exit.out).ok()?;
-            (status["members"].as_array()?.len() == 3).then_some(status)
-        })
-        .await;
-        assert!(waiting["waitsFor"].as_str().unwrap().contains("waits for a majority"), "{waiting}");
-        assert!(waiting["warning"].as_str().unwrap().starts_with("no majority: 1 of the 3"), "{waiting}");
-        assert_eq!((&waiting["isReady"], &waiting["hasMajority"]), (&false.into(), &false.into()), "{waiting}");
-        second.restart(&["--cluster-listen", &places[1]]).await;
+    let probe = async |member: &Member, path: &str| {
+        Connection::plain(member.process().metrics.unwrap()).await.call(&get("node", path)).await.status
     };
-    let at_home = ["--cluster-listen", places[0].as_str()];
-    tokio::join!(first.restart(&at_home), others);
-    assert_eq!(status(first).await["isReady"], true);
+    for (age, expected) in [("1h", 200), ("2s", 503)] {
+        first.process.take().unwrap().signal("TERM").await;
+        first
+            .restart(&["--cluster-listen", &places[0], "--metrics-listen", "127.0.0.1:0", "--view-age-max", age])
+            .await;
+        until(age, async || (probe(first, "/readyz").await == expected).then_some(())).await;
+        for path in ["/readyz?exclude=quorum", "/startupz", "/livez", "/metrics"] {
+            assert_eq!(probe(first, path).await, 200, "{path}");
+        }
+    }
+    let alone = status(first).await;
+    assert!(alone["waitsFor"].as_str().unwrap().starts_with("view too old"), "{alone}");
+    assert!(alone["warning"].as_str().unwrap().starts_with("no majority: 1 of the 3"), "{alone}");
+    assert_eq!((&alone["isReady"], &alone["hasMajority"]), (&false.into(), &false.into()), "{alone}");
+    second.restart(&["--cluster-listen", &places[1]]).await;
+    third.restart(&["--cluster-listen", &places[2]]).await;
+    until("a majority", async || (probe(first, "/readyz").await == 200).then_some(())).await;
 }

@@ -21,6 +21,8 @@ mod mcp {
     }
     mod federation;
 }
+#[cfg(feature = "lua")]
+mod memory;
 mod model;
 mod nodes {
     mod budgets;

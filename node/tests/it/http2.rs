@@ -236,6 +236,8 @@ async fn a_node_that_stops_finishes_its_streams() {
     let mut client = plain(cluster.http).await;
     let (response, _) = client.send_request(request("GET", "svc", "/"), true).unwrap();
     let (mut stream, _) = soon("the request at the upstream", upstream.accept()).await.unwrap();
+    // As a member of a cluster does. A lone node would serve on.
+    cluster.node.shutdown().enter(octelium_proxy::shutdown::Phase::Draining);
     let stopped = tokio::spawn(cluster.stop());
     until("the word to open no more streams", async || client.clone().ready().await.is_err().then_some(())).await;
     stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nfinished").await.unwrap();

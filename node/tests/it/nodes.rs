@@ -68,11 +68,11 @@ async fn three_nodes_are_one_cluster_and_survive_the_loss_of_any() {
     let api = &apis[stays];
     api.control().set_node_drained(SetNodeDrainedRequest { id: first.id.clone(), is_drained: true }).await.unwrap();
     until("another leader", async || leader(&nodes(api).await).filter(|leader| leader.id != first.id)).await;
-    api.control().remove_node(RemoveNodeRequest { id: first.id.clone() }).await.unwrap();
+    api.control().remove_node(RemoveNodeRequest { id: first.id.clone(), force: false }).await.unwrap();
     let rest = voters(api, 1).await;
     assert_eq!(rest.nodes.len(), 2, "{rest:?}");
     let gateways = api.core().list_gateway(octelium_api::core::ListGatewayOptions::default()).await.unwrap();
     assert_eq!(gateways.into_inner().items.len(), 2, "its Gateway went with it");
-    let unknown = api.control().remove_node(RemoveNodeRequest { id: first.id }).await.unwrap_err();
+    let unknown = api.control().remove_node(RemoveNodeRequest { id: first.id, force: false }).await.unwrap_err();
     assert!(unknown.message().contains("there is no node"), "{unknown:?}");
 }

@@ -292,6 +292,8 @@ async fn a_stopping_node_finishes_requests_under_way() {
     assert!(stream.read(&mut head).await.unwrap() > 0);
 
     let address = cluster.http;
+    // As a member of a cluster does. A lone node would serve on.
+    cluster.node.shutdown().enter(octelium_proxy::shutdown::Phase::Draining);
     let stopping = tokio::spawn(cluster.stop());
     assert!(idle.closed().await, "nothing is under way there");
     until("the door to close", async || TcpStream::connect(address).await.err()).await;

@@ -46,7 +46,7 @@ impl Charge {
 /// All charges.
 #[derive(Default)]
 pub(super) struct Ledger {
-    bytes: usize,
+    pub bytes: usize,
     last_place: u64,
     services: HashMap<u64, Account>,
     /// The bytes of each Service, and its key.

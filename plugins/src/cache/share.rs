@@ -2,6 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use octelium_http::{
+    memory::{Pressure, SMALL_BYTES_MAX},
+    occupancy::{Occupancy, WhenFull},
+};
 use parking_lot::Mutex;
 
 /// Whom something is charged to: a hash of the Service, and one of the Service and its caller. A team's Services count as one, and so do its
@@ -48,6 +52,10 @@ impl Pool {
         let mut permit = Permit { pool: self.clone(), holder, count: 0 };
         permit.resize(count).then_some(permit)
     }
+
+    pub fn occupancy(&self, name: &'static str) -> Occupancy {
+        Occupancy::new(name, WhenFull::Evict, self.held.lock().total, self.limits.total)
+    }
 }
 
 impl Permit {
@@ -55,8 +63,11 @@ impl Permit {
         self.count
     }
 
-    /// Returns false, and changes nothing, if that would exceed a limit.
+    /// Returns false, and changes nothing, if that would exceed a limit, or is much for a node that is short of memory.
     pub(super) fn resize(&mut self, count: usize) -> bool {
+        if count > self.count.max(SMALL_BYTES_MAX) && Pressure::ShrinkCaches.is_reached() {
+            return false;
+        }
         let (limits, mut held) = (&self.pool.limits, self.pool.held.lock());
         let total = held.total - self.count + count;
         let [service, caller] = [self.holder.service, self.holder.caller]

@@ -3,12 +3,16 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
 use moka::{Expiry, ops::compute::Op, sync::Cache};
 use octelium_api::control::CacheStats;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 
 use super::{
@@ -30,11 +34,15 @@ const BACKGROUND_MAX: Limits = Limits { total: 256, service: 128, caller: 64 };
 const UNCACHEABLE_FOR: Duration = Duration::from_secs(30);
 /// What was evicted is freed after many writes, or at once after an entry of this size.
 const LARGE_BYTES: usize = 16 << 10;
+/// What a store keeps under any pressure. Without its notes of uncacheable keys, their requests would wait for each other.
+const BYTES_MIN: usize = 1 << 20;
 
 /// See the module.
 pub struct Store {
     slots: Cache<Digest, Arc<Slot>, hashbrown::DefaultHashBuilder>,
     bytes_max: usize,
+    /// Less than `bytes_max` while the node is short of memory.
+    capacity: AtomicUsize,
     /// Never locked while `slots` is called, whose listener locks it.
     ledger: Arc<Mutex<Ledger>>,
     holders: RandomState,
@@ -84,6 +92,7 @@ impl Store {
         Self {
             slots: slots.build_with_hasher(hashbrown::DefaultHashBuilder::default()),
             bytes_max,
+            capacity: bytes_max.into(),
             ledger,
             holders: RandomState::new(),
             services: Mutex::default(),
@@ -97,6 +106,19 @@ impl Store {
     /// Its bound.
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
+    }
+
+    /// Evicts half of what it holds, and stays at that size until it is [restored](Self::restore). It may block.
+    pub fn halve(&self) {
+        let held = self.ledger.lock().bytes;
+        self.capacity.fetch_min((held / 2).max(BYTES_MIN), Relaxed);
+        self.make_room(Holder { service: 0, caller: 0 }, 0);
+        self.slots.run_pending_tasks();
+    }
+
+    /// Lets it grow to its bound again.
+    pub fn restore(&self) {
+        self.capacity.store(self.bytes_max, Relaxed);
     }
 
     /// The figures of each Service that has used the cache, with its uid for a name.
@@ -152,7 +174,7 @@ impl Store {
 
     /// Evicts until so many bytes are free. Returns false if the store is too small for them.
     fn make_room(&self, holder: Holder, bytes: usize) -> bool {
-        let Some(others_max) = self.bytes_max.checked_sub(bytes) else { return false };
+        let Some(others_max) = self.capacity.load(Relaxed).checked_sub(bytes) else { return false };
         let evict = || self.ledger.lock().evict(holder, others_max);
         while let Some(key) = evict() {
             self.slots.invalidate(&key);
@@ -217,6 +239,16 @@ impl Store {
             }
         }
         self.slots.run_pending_tasks();
+    }
+
+    /// How full it is. Memory pressure lowers its limit.
+    pub fn occupancy(&self) -> [Occupancy; 3] {
+        let stored = self.ledger.lock().bytes;
+        [
+            Occupancy::new("cache_bytes", WhenFull::Evict, stored, self.capacity.load(Relaxed)),
+            self.body_bytes.occupancy("cache_body_bytes"),
+            self.background.occupancy("cache_background_requests"),
+        ]
     }
 }
 

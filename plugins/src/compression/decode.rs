@@ -4,7 +4,10 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
-use octelium_http::{Code, Rejection};
+use octelium_http::{
+    Code, Rejection,
+    occupancy::{Occupancy, WhenFull},
+};
 use tokio::sync::Semaphore;
 
 use super::Coding;
@@ -18,7 +21,8 @@ const BROTLI_LARGE_WINDOW: u8 = 0x11;
 const STEP_BYTES: usize = 64 << 10;
 
 /// Bodies that the process decodes at once. Each decoder may have a window of 16 MiB.
-static DECODERS: Semaphore = Semaphore::const_new(4);
+static DECODERS: Semaphore = Semaphore::const_new(DECODERS_MAX);
+const DECODERS_MAX: usize = 4;
 
 /// Decodes `bytes` on another thread: few of them can be much work. The result keeps the reservation.
 ///
@@ -76,4 +80,9 @@ fn decoder(coding: Coding, bytes: &[u8]) -> io::Result<Box<dyn Read + '_>> {
             Box::new(decoder)
         }
     })
+}
+
+/// How many of the node's decoders work.
+pub fn occupancy() -> Occupancy {
+    Occupancy::from_free("decoders", WhenFull::Wait, DECODERS.available_permits(), DECODERS_MAX)
 }

@@ -2,8 +2,6 @@
 
 use mlua::Error;
 
-use super::meter::Limit;
-
 /// Luau's message when an allocation fails.
 pub const OUT_OF_MEMORY: &str = "not enough memory";
 /// Characters of an error that go into the access record.
@@ -25,9 +23,6 @@ pub fn message(error: &Error) -> String {
 /// An error that ended a call, with the line of the script that was running.
 pub fn describe(error: &Error) -> String {
     let message = message(error);
-    if message == OUT_OF_MEMORY {
-        return Limit::Memory.to_string();
-    }
     let positioned = message.split_once(": ").filter(|(at, _)| at.starts_with("script:") || at.starts_with("prelude:"));
     let shown: String = positioned.map_or(&*message, |(_, text)| text).chars().take(SHOWN_MAX).collect();
     let line = error

@@ -108,6 +108,15 @@ impl Run {
         self.state().plugin.rejection(code, cause)
     }
 
+    fn out_of_memory(&self) -> Rejection {
+        match self.share.is_node_short() {
+            true => {
+                self.rejection(Code::Overloaded, "the script needs more memory than the node has left (memoryBytesMax)")
+            }
+            false => self.rejection(Code::ScriptFailed, Limit::Memory),
+        }
+    }
+
     /// Runs the next hook to its end: first the top level with `onRequest`, then `onResponse`.
     pub async fn hook(&mut self, message: &mut impl Message) -> Result<(), Rejection> {
         let mut reply = self.ctx.take().map_or(Reply::Nothing, Reply::Value);
@@ -153,7 +162,9 @@ impl Run {
         let refused_edit = self.state().refused_edit.take();
         match (refused_edit, exceeded, result) {
             (Some(reason), ..) => Err(self.rejection(Code::EditRefused, reason)),
+            (_, Some(Limit::Memory), _) => Err(self.out_of_memory()),
             (_, Some(limit), _) => Err(self.rejection(Code::ScriptFailed, limit)),
+            (.., Err(error)) if failure::message(&error) == failure::OUT_OF_MEMORY => Err(self.out_of_memory()),
             (.., Err(error)) => Err(self.rejection(Code::ScriptFailed, failure::describe(&error))),
             (.., Ok(number)) => Ok(Pause::ALL[number.unwrap_or(0)]),
         }

@@ -1,9 +1,19 @@
 //! Divides a worker's memory and time between the calls of scripts.
 
-use std::{future::poll_fn, rc::Rc, sync::Arc, task::Poll};
+use std::{
+    future::poll_fn,
+    rc::Rc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    task::Poll,
+};
+
+use octelium_http::memory::{self, Pressure};
 
 use super::{failure, meter::SLICE, script::Script, vm::Vm};
-use crate::pools::{Account, Pool, Slot};
+use crate::pools::{self, Account, Pool, Slot};
 
 /// The memory of one call.
 const CALL_BYTES_MAX: usize = 64 << 20;
@@ -11,14 +21,48 @@ const CALL_BYTES_MAX: usize = 64 << 20;
 const CALL_BYTES_MIN: usize = 256 << 10;
 /// The memory of a Service's calls at which that ends. Many small calls could fill a VM that other Services use too.
 const SERVICE_BYTES_MAX: usize = 192 << 20;
+const FEW_CALLS: usize = 32;
+/// The memory of one call while the node refuses what is large.
+const CALL_BYTES_UNDER_PRESSURE: usize = 2 << 20;
 /// The size of one VM, with its garbage.
 const VM_BYTES_MAX: usize = 512 << 20;
+
+static RUNNING: AtomicUsize = AtomicUsize::new(0);
+
+/// A worker's time slice for a script. Others learn only afterwards what it has taken, so those that run at once divide the pool.
+struct Running {
+    bytes_max: usize,
+}
+
+impl Running {
+    /// `None` if the node has room for the largest call on each worker.
+    fn begin() -> Option<Self> {
+        let count = || Self { bytes_max: memory::SCRIPTS.bytes() / 2 / (RUNNING.fetch_add(1, Relaxed) + 1) };
+        (memory::SCRIPTS.bytes_per_worker() < CALL_BYTES_MAX).then(count)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        RUNNING.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Whether a Service holds so much that its calls don't even get [`CALL_BYTES_MIN`].
+fn is_exhausted(account: &Account) -> bool {
+    let held = account.holder().held(Pool::ScriptBytes);
+    // On a small node the same proportion holds, but a few large calls don't shut out the small ones.
+    let fills_node = || account.holder().held(Pool::ScriptCalls) > FEW_CALLS && held >= 3 * Pool::ScriptBytes.free();
+    held > CALL_BYTES_MIN && (held >= SERVICE_BYTES_MAX || fills_node())
+}
 
 /// One call's share of a VM and of its worker, given back when dropped.
 pub struct Share {
     pub vm: Rc<Vm>,
     /// By how much the VM has grown while this call ran.
     bytes: Slot,
+    /// Whether other workers' scripts left it less in its last time slice.
+    was_crowded: bool,
     _call: Slot,
     _vm: Rc<Slot>,
 }
@@ -27,13 +71,13 @@ impl Share {
     /// The error says what there is no room for.
     pub fn new(script: &Arc<Script>, account: &Rc<Account>) -> Result<Self, String> {
         let over = |what: &str| format!("the Service has its share of the worker's {what}");
-        if account.holder().held(Pool::ScriptBytes) >= SERVICE_BYTES_MAX {
+        if is_exhausted(account) {
             return Err(over("memory for scripts"));
         }
         let call = account.try_take(Pool::ScriptCalls).ok_or_else(|| over("calls of scripts"))?;
         let vm = Vm::of(script).map_err(|error| failure::message(&error))?;
         let slot = vm.slot(account).ok_or_else(|| over("VMs for scripts"))?;
-        Ok(Self { vm, bytes: account.take(Pool::ScriptBytes, 0), _call: call, _vm: slot })
+        Ok(Self { vm, bytes: account.take(Pool::ScriptBytes, 0), was_crowded: false, _call: call, _vm: slot })
     }
 
     pub fn account(&self) -> &Rc<Account> {
@@ -43,11 +87,28 @@ impl Share {
     /// Runs `work` with the size that the VM may reach, and charges its growth. So what other calls hold doesn't count.
     pub fn spend<T>(&mut self, work: impl FnOnce(&Vm, usize) -> T) -> T {
         let (before, own, account) = (self.vm.lua.used_memory(), self.bytes.amount(), self.account());
-        let least = if account.holder().held(Pool::ScriptBytes) < SERVICE_BYTES_MAX { CALL_BYTES_MIN } else { 0 };
-        let allowed = (own + account.room(Pool::ScriptBytes)).clamp(least, CALL_BYTES_MAX);
+        let least = if is_exhausted(account) { 0 } else { CALL_BYTES_MIN };
+        let most = if Pressure::RefuseLarge.is_reached() { CALL_BYTES_UNDER_PRESSURE } else { CALL_BYTES_MAX };
+        // A team's only call needn't leave room for the team's other Services.
+        let is_alone = account.holder().held(Pool::ScriptCalls) == 1;
+        let mut room = if is_alone { account.holder() } else { account }.room(Pool::ScriptBytes);
+        let running = Running::begin();
+        if let Some(Running { bytes_max }) = &running {
+            self.was_crowded = *bytes_max + 1 < room.min(most);
+            room = room.min(*bytes_max);
+        }
+        let allowed = (own + room).clamp(least, most);
         let result = work(&self.vm, (before + allowed.saturating_sub(own)).min(VM_BYTES_MAX));
         self.bytes.resize((own + self.vm.lua.used_memory()).saturating_sub(before));
         result
+    }
+
+    /// Whether a call that has run out of memory could succeed on a node with less load.
+    pub fn is_node_short(&self) -> bool {
+        let (of_others, all) = (pools::script_bytes().saturating_sub(self.bytes.amount()), memory::SCRIPTS.bytes());
+        self.was_crowded
+            || Pressure::RefuseLarge.is_reached()
+            || of_others > (all / 16).max(all.saturating_sub(Pool::ScriptBytes.capacity()))
     }
 
     /// Whether the call has used little memory. Otherwise its thread may have a large stack, and isn't worth keeping.

@@ -11,6 +11,7 @@ use mlua::{
     Error, Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Thread,
     chunk::{ChunkMode, Compiler},
 };
+use octelium_http::memory::Pressure;
 
 use super::{
     ctx::{Ctx, Tables},
@@ -21,6 +22,8 @@ use crate::pools::{Account, Pool, Slot};
 
 /// VMs of one worker. The one that has been idle longest makes room.
 const VMS_MAX: usize = Pool::ScriptVms.capacity();
+/// While the node is short of memory, a new VM replaces the idle ones that none of so many last calls has used.
+const RECENT_USES: u64 = 32;
 /// Threads that a VM keeps for later calls.
 const IDLE_THREADS_MAX: usize = 64;
 /// Garbage that may be left to the incremental collector, which runs only while scripts allocate.
@@ -84,6 +87,9 @@ impl Vm {
                 return Ok(vm.clone());
             }
             vms.retain(|_, vm| vm.script.strong_count() > 0);
+            if Pressure::ShrinkCaches.is_reached() {
+                vms.retain(|_, vm| Rc::strong_count(vm) > 1 || USES.get() - vm.last_use.get() <= RECENT_USES);
+            }
             if vms.len() >= VMS_MAX {
                 let idle = vms.iter().filter(|(_, vm)| Rc::strong_count(vm) == 1);
                 let oldest = idle.min_by_key(|(_, vm)| vm.last_use.get()).map(|(key, _)| *key);

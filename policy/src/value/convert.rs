@@ -144,7 +144,7 @@ fn any(value: &prost_reflect::Value, field: Option<&FieldDescriptor>) -> Value {
 /// The symbolic name; a number that has none stays a number.
 fn enum_name(number: i32, field: Option<&FieldDescriptor>) -> Value {
     let name = field.and_then(|field| match field.kind() {
-        Kind::Enum(of) => of.get_value(number).map(|value| octelium_api::descriptor::value_name(&value).to_owned()),
+        Kind::Enum(of) => of.get_value(number).map(|value| descriptor::value_name(&value).to_owned()),
         _ => None,
     });
     name.map_or(Value::Int(i64::from(number)), Value::string)

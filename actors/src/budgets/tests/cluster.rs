@@ -77,7 +77,7 @@ async fn caller(budgets: Budgets, spent: Arc<AtomicU64>, used: u64) {
                 tokio::task::yield_now().await;
                 hold.settle(used);
             }
-            Err(Refused::Unavailable) => {}
+            Err(Refused::Unavailable | Refused::PartSpent) => {}
             // The lost leader keeps its share.
             Err(Refused::Held { .. } | Refused::Exceeded { .. }) => return,
         }

@@ -421,3 +421,15 @@ fn a_token_that_a_slow_node_returns_late_is_used_at_once() {
     cluster.turn(1);
     assert!(cluster.admits(1, "a", rule(1)));
 }
+
+#[test]
+fn a_refund_reaches_a_node_that_knew_the_limit_to_be_exhausted() {
+    let mut cluster = Cluster::of(2);
+    assert_eq!(cluster.spend(0, "a", rule(1)), None);
+    cluster.turn(1);
+    let token = cluster.spend(0, "a", rule(1)).unwrap().token;
+    assert!(!cluster.admits(1, "a", rule(1)));
+    crate::rate_limiter::Limiter { counters: cluster.nodes[0].counters.clone() }.refund(id("a"), token);
+    cluster.turn(1);
+    assert_eq!([1, 1, 0].map(|node| cluster.admits(node, "a", rule(1))), [true, false, false]);
+}

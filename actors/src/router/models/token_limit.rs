@@ -25,7 +25,7 @@ use octelium_policy::{Condition, Context, Reads, zones};
 
 use super::{Funding, compile::violations, prices};
 use crate::{
-    budgets::{Budget, Every, Period, Unit},
+    budgets::{Budget, Every, OnUnavailable, Period, Unit},
     router::Route,
     sessions::{SessionEntry, principal::paying_team},
 };
@@ -91,7 +91,7 @@ impl TokenLimit {
                 period,
                 is_local: block.mode() == rate_limit::Mode::Local,
                 is_ceiling,
-                allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
+                on_unavailable: on_unavailable(block),
                 warn_at: block.warn_at.iter().map(|percent| *percent as u8).collect(),
             },
             part: "",
@@ -179,6 +179,17 @@ pub fn series(service_uid: &str, plugin: &Plugin, block: &TokenRateLimit) -> Opt
     let (window, zone) = period.identity();
     let name = counter_name(name, plugin.is_shadow).to_string();
     Some(Series { scope: scope.to_owned(), name, unit: unit.into(), window, zone: zone.to_owned() })
+}
+
+fn on_unavailable(block: &TokenRateLimit) -> OnUnavailable {
+    match block.on_unavailable() {
+        rate_limit::OnUnavailable::Allow => OnUnavailable::Allow,
+        _ if block.estimate() == Estimate::Bound => OnUnavailable::Deny,
+        rate_limit::OnUnavailable::Local => OnUnavailable::Local,
+        // Whoever writes STRICT wants no node to decide alone.
+        rate_limit::OnUnavailable::Unset if block.mode() == rate_limit::Mode::Unset => OnUnavailable::Local,
+        rate_limit::OnUnavailable::Unset | rate_limit::OnUnavailable::Deny => OnUnavailable::Deny,
+    }
 }
 
 fn period(block: &TokenRateLimit, path: &str) -> Result<Period, Violation> {

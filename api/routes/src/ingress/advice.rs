@@ -5,7 +5,10 @@ const ADVICE: [(&[&str], &str); 14] = [
     (&["auth-tls-"], "use a Gateway, whose `tls.frontend` asks for client certificates"),
     (&["auth-type", "auth-secret", "auth-realm", "satisfy"], "use `octelium.com/policies` or `auth-url`"),
     (&["auth-cache-", "auth-keepalive", "enable-global-auth"], "remove it; the server is asked about each request"),
-    (&["limit-"], "use the plugin `rateLimit` in a RouteFilter, and name that in `octelium.com/filter`"),
+    (
+        &["limit-"],
+        "use the plugin `rateLimit` with `onUnavailable: LOCAL` in a RouteFilter, and name that in `octelium.com/filter`",
+    ),
     (&["canary-by-"], "use an HTTPRoute with a header match, or `canary-weight`"),
     (&["affinity", "session-cookie-", "upstream-hash-by"], "remove it if any pod can answer any request"),
     (&["ssl-passthrough"], "give the Ingress a TLS Secret, and use `backend-protocol: HTTPS`"),

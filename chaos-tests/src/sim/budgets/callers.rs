@@ -119,6 +119,7 @@ impl World {
             Ok(holds) => {
                 for ((account, need), hold) in with_team(account).zip(needs).zip(&holds) {
                     self.kept.reserved(now, account, need.most, hold.amount(), hold.unspent());
+                    self.check_admission(id, account, hold.amount());
                 }
                 if is_last_cent {
                     return holds.into_iter().for_each(|hold| hold.settle(0));
@@ -127,7 +128,8 @@ impl World {
                 return self.admit(id, account, holds);
             }
             Err((place, Refused::Exceeded { .. })) => self.kept.exceeded(now, [0, account][place], needs[place].least),
-            Err((_, why)) => {
+            Err((place, why)) => {
+                self.check_refusal(id, [0, account][place], needs[place].least, since, why);
                 self.kept.require("last cent", !is_last_cent || wait == 0, || format!("{why:?} at {now} ns"));
                 let is_excused = self.scenario.rules.has_faults || why != Refused::Unavailable;
                 self.kept.require("progress", is_excused, || format!("unavailable without a fault at {now} ns"));

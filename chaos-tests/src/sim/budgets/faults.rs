@@ -1,5 +1,7 @@
 //! What breaks, and what operators do meanwhile.
 
+use octelium_consensus::state::budgets::InjectedBug;
+
 use super::{Event, Local, World, node::Finished, scenario::LULL};
 use crate::sim::{MS, SECOND, clock::Clock};
 
@@ -49,6 +51,7 @@ impl World {
 
     /// With `stops`, the node closes its accounts and then exits, even if calls are still in flight.
     pub(super) fn flush(&mut self, id: usize, stops: bool) {
+        self.nodes[id].running().is_stopping |= stops;
         let (budgets, began) = (self.nodes[id].running().budgets.clone(), self.now);
         self.spawn(id, async move {
             let is_done = if stops { budgets.close().await } else { budgets.flush().await };
@@ -102,10 +105,10 @@ impl World {
             }
             1 => node.journals.clear(),
             2 => {
-                // The first record is synced, and so are those of a node that stops.
-                if !journal.records.last().is_some_and(|record| record.is_closed) {
-                    journal.records.truncate(kept.max(1));
-                }
+                let flushes = node.state.budgets().injected_bug() != Some(InjectedBug::NoFlush);
+                let flushed =
+                    journal.records.iter().rposition(|record| record.is_flushed && flushes || record.is_closed);
+                journal.records.truncate(kept.max(flushed.unwrap_or(0) + 1));
                 node.journals.values_mut().for_each(|journal| journal.is_rebooted = true);
                 node.clock = Clock::new(random);
             }

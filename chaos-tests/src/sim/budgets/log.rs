@@ -117,7 +117,7 @@ impl World {
     pub(super) fn deliver(&mut self, id: usize) {
         let node = &mut self.nodes[id];
         if node.cut_until <= self.now && node.state.index() < self.log.state.index() {
-            node.state = Rc::clone(&self.log.state);
+            node.stored = std::mem::replace(&mut node.state, Rc::clone(&self.log.state));
             self.poll(id);
         }
     }

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
@@ -19,6 +20,7 @@ use super::{
     Local, World,
     callers::{Request, Stream},
     log::Log,
+    partition::Isolation,
 };
 use crate::sim::{MS, Random, clock::Clock};
 
@@ -33,7 +35,12 @@ pub struct Node {
     pub unwritable_until: u64,
     /// Whether a journal that can't be written can't be marked as torn either.
     pub is_read_only: bool,
+    pub isolation: Option<Isolation>,
     pub state: Rc<State>,
+    /// An earlier state, from which it starts without a quorum.
+    pub stored: Rc<State>,
+    /// Of all its starts.
+    pub senders: Vec<u64>,
     /// By their senders.
     pub journals: BTreeMap<u64, Journal>,
     /// When it last sent a request for one of them.
@@ -44,6 +51,12 @@ pub struct Node {
 /// One start of a node.
 pub struct Process {
     pub sender: u64,
+    pub started_at: u64,
+    pub is_stopping: bool,
+    /// The number of its last request.
+    sequence: u64,
+    /// What its holder has inherited, by sender.
+    former_starts: BTreeMap<u64, Arc<Recovery>>,
     pub budgets: Budgets,
     pub holder: Holder,
     alarm: Option<u64>,
@@ -71,7 +84,10 @@ impl Node {
             drained_until: 0,
             unwritable_until: 0,
             is_read_only: false,
+            isolation: None,
             state: Rc::clone(&log.state),
+            stored: Rc::clone(&log.state),
+            senders: Vec::new(),
             journals: BTreeMap::new(),
             last_recovered: None,
             process: None,
@@ -101,7 +117,7 @@ impl Node {
 
     fn write_journal(&mut self, now: u64, random: &mut Random) {
         let Some(Process { sender, holder, unwritten_since, .. }) = &mut self.process else { return };
-        let Some(record) = holder.take_record() else { return };
+        let Some(record) = holder.take_record(self.clock.monotonic(now)) else { return };
         let journal = self.journals.get_mut(sender);
         if now < self.unwritable_until {
             unwritten_since.get_or_insert(now);
@@ -120,9 +136,22 @@ impl Node {
 impl World {
     pub(super) fn start(&mut self, id: usize) {
         let (budgets, sender) = (Budgets::default(), self.random.next());
-        self.nodes[id].process = Some(Process {
+        let (node, mut holder) = (&mut self.nodes[id], Holder::new(&budgets, sender, id as u64));
+        if node.isolation(self.now).is_some() {
+            node.state = Rc::clone(&node.stored);
+        }
+        let read = |journal: &Journal| Arc::new(Recovery::new(journal.clone(), id as u64, node.state.budgets()));
+        let former_starts: BTreeMap<_, _> =
+            node.journals.iter().map(|(sender, journal)| (*sender, read(journal))).collect();
+        former_starts.values().for_each(|former| holder.inherit(former));
+        node.senders.push(sender);
+        node.process = Some(Process {
             sender,
-            holder: Holder::new(&budgets, sender, id as u64),
+            started_at: self.now,
+            is_stopping: false,
+            sequence: 0,
+            former_starts,
+            holder,
             budgets,
             alarm: None,
             unwritten_since: None,
@@ -153,9 +182,11 @@ impl World {
 
     pub(super) fn poll_holder(&mut self, id: usize) {
         let node = &mut self.nodes[id];
+        let outage = node.outage(self.now);
         let Some(Process { holder, .. }) = &mut node.process else { return };
         let now = node.clock.monotonic(self.now);
         holder.set_drained(self.now < node.drained_until, now);
+        holder.set_outage(outage, node.state.grants().log_time(), now);
         let request = at_boot_time(now, || holder.poll(node.state.budgets(), node.state.grants().log_time(), now));
         node.write_journal(self.now, &mut self.random);
         let due = node.running().holder.due(now).map(|due| node.clock.when(due, self.now));
@@ -164,6 +195,10 @@ impl World {
             self.locally(at, id, Local::Alarm(at));
         }
         if let Some(request) = request {
+            let is_new = std::mem::replace(&mut self.nodes[id].running().sequence, request.sequence) < request.sequence;
+            if is_new && self.scenario.has_partition {
+                self.kept.reported(self.now, &request);
+            }
             self.send(id, request);
         }
     }
@@ -218,7 +253,10 @@ impl World {
         if self.nodes[id].cut_until > self.now || self.log_time().is_none() {
             return;
         }
-        let Node { process: Some(Process { recovery, .. }), journals, clock, .. } = &mut self.nodes[id] else { return };
+        let Node { process: Some(Process { recovery, former_starts, .. }), journals, clock, .. } = &mut self.nodes[id]
+        else {
+            return;
+        };
         let accounts = self.log.state.budgets();
         let read = || Recovery::new(journals[&former].clone(), id as u64, accounts);
         if let Some(request) = recovery.get_or_insert_with(read).next(accounts, clock.monotonic(self.now)) {
@@ -226,6 +264,7 @@ impl World {
             return self.send(id, request);
         }
         *recovery = None;
+        former_starts.remove(&former);
         journals.remove(&former);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::Range, rc::Rc, time::Duration};
 
-use octelium_actors::budgets::{Budget, Every, Period, Unit};
+use octelium_actors::budgets::{Budget, Every, OnUnavailable, Period, Unit};
 
 use crate::{
     invariants::budget::Rules,
@@ -34,6 +34,8 @@ pub struct Scenario {
     pub has_crashes: bool,
     pub has_bad_disks: bool,
     pub has_lull: bool,
+    /// Some or all nodes lose the quorum, from before the lull until after it.
+    pub has_partition: bool,
     /// Whether a second copy of the state applies the log.
     pub has_replica: bool,
     /// When the cluster reaches level 7.
@@ -62,7 +64,9 @@ impl Scenario {
         };
         let window = seed.is_multiple_of(4).then(|| SECOND + random.below(9 * SECOND));
         let rules = Rules { window, is_ceiling: random.chance(50), has_faults: !is_quiet && random.chance(90) };
+        let has_partition = rules.has_faults && matches!(seed % 10, 6..=8);
         Self {
+            has_partition,
             traffic,
             rules,
             budgets: limits.into_iter().map(|limit| budget(rules, limit)).collect(),
@@ -70,8 +74,8 @@ impl Scenario {
             latency: pick(random, &[3, 3, 60]) * MS,
             is_quiet,
             has_crashes: random.chance(70),
-            has_bad_disks: random.chance(50),
-            has_lull: rules.has_faults && random.chance(50),
+            has_bad_disks: random.chance(50) && !has_partition,
+            has_lull: rules.has_faults && random.chance(50) || has_partition,
             has_replica: random.chance(10),
             upgrade_at: if rules.has_faults && random.chance(25) { random.below(LOAD) } else { 0 },
         }
@@ -112,7 +116,7 @@ fn budget(rules: Rules, limit: u64) -> Budget {
         },
         is_local: false,
         is_ceiling: rules.is_ceiling,
-        allows_unavailable: false,
+        on_unavailable: if rules.is_ceiling { OnUnavailable::Deny } else { OnUnavailable::Local },
         warn_at: Box::default(),
     }
 }

@@ -18,6 +18,9 @@ pub async fn run(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
         Ok(checked) => checked,
         Err(error) => return Err(Box::pin(names::with_hint(cluster, Kind::Notifier, name, error)).await),
     };
+    if !checked.warning.is_empty() {
+        output::warning(&plain(&checked.warning));
+    }
     if !checked.problem.is_empty() {
         bail!("the test message wasn't delivered: {}", plain(&checked.problem));
     }

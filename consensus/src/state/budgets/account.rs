@@ -341,7 +341,7 @@ impl Account {
 
 impl Share {
     /// The log time from which the node admits nothing from it.
-    fn valid_until(&self, window: u64) -> u64 {
+    pub(super) fn valid_until(&self, window: u64) -> u64 {
         self.reported_at.saturating_add(with_drift(validity_ns(window)))
     }
 

@@ -2,7 +2,10 @@
 
 use octelium_api::level::Level;
 
-use crate::state::usage::{Labels, Row, UsageBatch};
+use crate::state::{
+    grants::with_drift,
+    usage::{Labels, Row, UsageBatch},
+};
 
 /// What a budget counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
@@ -91,6 +94,13 @@ pub struct Name {
     /// The name of the Service. Empty below [`Level::LEDGER`].
     #[prost(string, tag = "9")]
     pub service_name: String,
+}
+
+impl Name {
+    /// After how long by a node's clock a charge has left its sliding window for certain. `None` for a calendar period.
+    pub fn expires_after_ns(&self) -> Option<u64> {
+        self.period.is_empty().then(|| with_drift(self.window))
+    }
 }
 
 /// What became of a node's share of one account, and what the node needs.

@@ -182,6 +182,22 @@ impl Counter {
         removed
     }
 
+    /// Takes back tokens that were granted at `given_at` and reported as spent. It takes the first that could be those: if they are
+    /// another request's, the right ones stay in their place, and for longer.
+    pub(super) fn refund(&mut self, given_at: u64, mut tokens: u64, now: u64) {
+        let back_from = given_at.saturating_add(with_drift(self.window));
+        if back_from <= now {
+            return; // they may be back already
+        }
+        for spent in self.spent.iter_mut().filter(|spent| spent.back_at >= back_from) {
+            let taken = spent.tokens.min(tokens);
+            spent.tokens -= taken;
+            tokens -= taken;
+            self.used = self.used.saturating_sub(taken);
+        }
+        self.spent.retain(|spent| spent.tokens > 0);
+    }
+
     /// Forgets what was spent so far, whether it was reported or not. Leases stay until they come back.
     pub(super) fn reset(&mut self) {
         let spent: u64 = self.spent.drain(..).map(|spent| spent.tokens).sum();

@@ -52,7 +52,15 @@ impl Log {
 
     fn request(&mut self, node: u64, at_ms: u64, demands: Vec<LeaseDemand>, reports: Vec<LeaseReport>) {
         self.sequence += 1;
-        self.append(LeaseRequest { node, incarnation: 1, sequence: self.sequence, at: at_ms * MS, demands, reports });
+        self.append(LeaseRequest {
+            node,
+            incarnation: 1,
+            sequence: self.sequence,
+            at: at_ms * MS,
+            demands,
+            reports,
+            refunds: Vec::new(),
+        });
     }
 
     /// The lease that `node` is granted.
@@ -160,7 +168,7 @@ fn a_lease_request_that_arrives_twice_or_late_changes_nothing() {
         sequence,
         at: 5 * MS,
         demands: vec![demand(1, 100, 10)],
-        reports: Vec::new(),
+        ..LeaseRequest::default()
     };
     for (sequence, incarnation, free) in [(1, 7, 90), (1, 7, 90), (3, 7, 80), (2, 7, 80), (1, 8, 70), (1, 8, 70)] {
         log.append(request(sequence, incarnation));
@@ -174,7 +182,7 @@ fn a_lease_is_of_the_start_that_asked_for_it() {
     let mut log = Log::default();
     let mut lease_of = |incarnation, sequence| {
         let demands = vec![demand(1, 100, 5)];
-        log.append(LeaseRequest { node: 1, incarnation, sequence, at: 5 * MS, demands, reports: Vec::new() });
+        log.append(LeaseRequest { node: 1, incarnation, sequence, at: 5 * MS, demands, ..LeaseRequest::default() });
         let grants = log.grants().clone();
         let of_now: Vec<u64> =
             grants.leases_of(1, 0).filter(|(_, lease)| grants.is_current(lease)).map(|(_, lease)| lease.id).collect();
@@ -422,7 +430,7 @@ fn a_hundred_thousand_counters_take_less_than_a_hundred_mebibytes() {
         log.sequence += 1;
         let at = u64::from(batch) * 5 * MS;
         let request =
-            LeaseRequest { node: 1, incarnation: 1, sequence: log.sequence, at, demands, reports: Vec::new() };
+            LeaseRequest { node: 1, incarnation: 1, sequence: log.sequence, at, demands, ..LeaseRequest::default() };
         let index = log.state.index() + 1;
         apply(&mut log.state, index, &Command::of_lease_request(request));
     }

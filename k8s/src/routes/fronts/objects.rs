@@ -18,6 +18,8 @@ pub const SLICES: Resource = Resource::namespaced("discovery.k8s.io/v1", "endpoi
 /// The labels with the name and the namespace of the release that keeps an object.
 const RELEASE: &str = "octelium.com/release";
 const RELEASE_NAMESPACE: &str = "octelium.com/release-namespace";
+const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+const MANAGER: &str = "octelium.com";
 /// The annotation with a digest of what was written, which tells when something has to be taken away.
 const DIGEST: &str = "octelium.com/digest";
 
@@ -76,6 +78,11 @@ pub fn selector(release: &Release) -> String {
     format!("{RELEASE}={},{RELEASE_NAMESPACE}={}", release.name, release.namespace)
 }
 
+/// The same for EndpointSlices. Those that Kubernetes itself makes for a Service have its labels too.
+pub fn own_slices(release: &Release) -> String {
+    format!("{},{MANAGED_BY}={MANAGER}", selector(release))
+}
+
 fn reference(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
     json!([{ "apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "controller": true }])
 }
@@ -117,15 +124,8 @@ pub fn addresses(service: &Value) -> Vec<String> {
     found.into_iter().map(text).filter(|address| !address.is_empty() && address != "None").collect()
 }
 
-/// The EndpointSlice of `service` for one family of addresses. Its conditions are those that Kubernetes itself would write.
-pub fn slice(
-    release: &Release,
-    service: &Value,
-    name: &str,
-    family: &str,
-    ports: &Value,
-    pods: &BTreeMap<String, Pod>,
-) -> Value {
+/// The pods that have an address of this family, with the conditions that Kubernetes itself would write.
+pub fn endpoints(release: &Release, family: &str, pods: &BTreeMap<String, Pod>) -> Value {
     let endpoint = |(name, pod): (&String, &Pod)| {
         let ip = pod.ips.iter().find(|ip| ip.is_ipv6() == (family == "IPv6"))?;
         let is_ready = pod.is_ready && !pod.is_terminating;
@@ -139,6 +139,18 @@ pub fn slice(
         }
         Some(endpoint)
     };
+    pods.iter().filter(|(name, _)| is_pod_of(&release.name, name)).filter_map(endpoint).collect()
+}
+
+/// The EndpointSlice of `service` for one family of addresses.
+pub fn slice(
+    release: &Release,
+    service: &Value,
+    name: &str,
+    family: &str,
+    ports: &Value,
+    pods: &BTreeMap<String, Pod>,
+) -> Value {
     let metadata = &service["metadata"];
     let owner = text(&metadata["name"]);
     let slice = json!({
@@ -146,12 +158,12 @@ pub fn slice(
         "kind": "EndpointSlice",
         "metadata": {
             "name": name,
-            "labels": { "kubernetes.io/service-name": owner, "endpointslice.kubernetes.io/managed-by": "octelium.com" },
+            "labels": { "kubernetes.io/service-name": owner, MANAGED_BY: MANAGER },
             "ownerReferences": reference("v1", "Service", &owner, &text(&metadata["uid"])),
         },
         "addressType": family,
         "ports": ports,
-        "endpoints": pods.iter().filter(|(name, _)| is_pod_of(&release.name, name)).filter_map(endpoint).collect::<Value>(),
+        "endpoints": endpoints(release, family, pods),
     });
     mark(release, slice)
 }

@@ -16,6 +16,7 @@ pub mod key;
 mod key_team;
 pub mod locks;
 mod namesakes;
+mod notifiers;
 mod ownership;
 mod people;
 mod prices;

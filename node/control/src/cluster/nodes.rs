@@ -129,9 +129,9 @@ impl Control {
     /// Takes a node out of the cluster, as `octeliumctl cluster remove` does.
     ///
     /// # Errors
-    /// If there is no such node, it is the last one, or too few others could decide it.
+    /// If there is no such node, it is the last one, its calls would go uncharged, or too few others could decide it.
     pub async fn remove_node(&self, node: u64) -> Result<(), Error> {
-        remove(&self.inner, &actor("removeNode"), &format!("{node:016x}")).await.map_err(rejected)
+        remove(&self.inner, &actor("removeNode"), &format!("{node:016x}"), false).await.map_err(rejected)
     }
 
     /// The text of the file with the sealing key, for a node that joins.
@@ -249,7 +249,7 @@ fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>
 /// # Errors
 /// If there is no such node, or the change can't be committed.
 pub(crate) async fn set_drained(inner: &Inner, actor: &Actor, id: &str, is_drained: bool) -> Result<(), Rejection> {
-    let node = known(inner, id)?;
+    let node = known(inner, id)?.id;
     let store = &inner.store;
     let key = drained_key(node);
     let done = store.change(actor, |plan| {
@@ -269,12 +269,21 @@ pub(crate) async fn set_drained(inner: &Inner, actor: &Actor, id: &str, is_drain
 /// Takes a node out of the cluster.
 ///
 /// # Errors
-/// If there is no such node, it is the last one, or too few others could decide it.
-pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str) -> Result<(), Rejection> {
-    let node = known(inner, id)?;
+/// If there is no such node, it is the last one, its calls would go uncharged, or too few others could decide it.
+pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str, is_forced: bool) -> Result<(), Rejection> {
+    let member = known(inner, id)?;
+    let node = member.id;
+    match Box::pin(usage::removal::settle(&inner.store.replica, &member)).await {
+        Ok(()) => {}
+        Err(uncharged) if is_forced => tracing::warn!(node = id, %uncharged, "a removal leaves usage uncharged"),
+        Err(uncharged) => {
+            let reason = format!(
+                "node {id} {uncharged}, which would never be charged; drain or stop it and try again, or add `--force`"
+            );
+            return Err(Rejection::new(Code::FailedPrecondition, reason));
+        }
+    }
     tracing::info!(node = id, user = actor.user_uid, "a node is removed");
-    // Afterwards it can report nothing, and its shares of budgets are free.
-    usage::flush(inner).await;
     inner.store.replica.remove_member(node).await.map_err(|error| match error {
         octelium_consensus::Error::Members { reason } => Rejection::new(Code::FailedPrecondition, reason),
         error => unavailable(error),
@@ -303,9 +312,9 @@ pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str) -> Result<(),
     Ok(())
 }
 
-fn known(inner: &Inner, id: &str) -> Result<u64, Rejection> {
+fn known(inner: &Inner, id: &str) -> Result<Member, Rejection> {
     let members = inner.store.replica.known_members();
-    let found = members.iter().map(|member| member.id).find(|member| format!("{member:016x}") == id);
+    let found = members.iter().find(|member| format!("{:016x}", member.id) == id).cloned();
     found.ok_or_else(|| {
         let known: Vec<_> = members.iter().map(|member| format!("{:016x}", member.id)).collect();
         let shown: String = id.chars().take(40).collect::<String>().escape_default().collect();

@@ -1,4 +1,4 @@
-//! Budgets and `tokenRateLimit` plugins that have reached a `warnAt`, or are spent.
+//! Budgets and `tokenRateLimit` plugins that have reached a `warnAt`, are spent, or are held by a node that is lost.
 
 use std::sync::Arc;
 
@@ -32,23 +32,35 @@ enum Stage {
     /// With the highest percentage that it has reached.
     Warning(u32),
     Spent,
+    /// Crashed or silent nodes hold so much of a ceiling. It is a problem of its own, beside the other stages.
+    Stranded(u64),
 }
 
-pub(super) fn read(inner: &Arc<Inner>, _: &State, found: &mut Found) {
+pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
     let Ok(all) = rate_limits::in_force(inner, &Scope::All, &ListRateLimitsRequest::default()) else {
         found.incomplete = vec![Type::BudgetWarning, Type::BudgetSpent];
         return;
     };
+    let log_time = inner.store.replica.about_log_time();
     for budget in &all {
-        if let Some(stage) = stage_of(budget) {
+        for stage in stage_of(budget).into_iter().chain(stranded(budget, state, log_time)) {
             add(found, budget, stage);
         }
     }
 }
 
+fn is_rate(budget: &RateLimit) -> bool {
+    budget.period.is_empty() && budget.window_milliseconds < WINDOW_MILLISECONDS_MIN
+}
+
+fn stranded(budget: &RateLimit, state: &State, log_time: u64) -> Option<Stage> {
+    let id = u128::from_str_radix(&budget.id, 16).ok()?.to_be_bytes();
+    let held = state.budgets().stranded(&id, log_time);
+    (held > 0 && !is_rate(budget)).then_some(Stage::Stranded(held))
+}
+
 fn stage_of(budget: &RateLimit) -> Option<Stage> {
-    let is_rate = budget.period.is_empty() && budget.window_milliseconds < WINDOW_MILLISECONDS_MIN;
-    if budget.used == 0 || is_rate && budget.warn_at.is_empty() {
+    if budget.used == 0 || is_rate(budget) && budget.warn_at.is_empty() {
         return None;
     }
     let (left, limit) = (budget.limit.saturating_sub(budget.used), u128::from(budget.limit.max(1)));
@@ -79,31 +91,48 @@ fn add(found: &mut Found, budget: &RateLimit, stage: Stage) {
         "" => format!("in the last {}", words::span(budget.window_milliseconds / 1000).trim_start_matches("1 ")),
         period => format!("for {period}"),
     };
+    let amount = if let Stage::Stranded(held) = stage { held } else { budget.used };
     let (kind, stage, state, advice) = match stage {
         Stage::Warning(percent) => {
             let advice = format!("{remedy}, or requests will be refused once it is spent.");
-            (Type::BudgetWarning, format!("{percent:03}"), format!("has reached {percent} %"), advice)
+            (Type::BudgetWarning, format!("#{percent:03}"), format!("has reached {percent} %"), advice)
         }
         Stage::Spent => {
             let advice = format!("{remedy} to let requests through again.");
-            (Type::BudgetSpent, "spent".to_owned(), "is spent".to_owned(), advice)
+            (Type::BudgetSpent, "#spent".to_owned(), "is spent".to_owned(), advice)
+        }
+        Stage::Stranded(_) => {
+            let advice = format!(
+                "A node crashed or is cut off, so it isn't known how much of that its calls have used. If the node is down, \
+                 start it. Otherwise free the amount with `octeliumctl ratelimit release {}`.",
+                selector(budget)
+            );
+            (Type::BudgetWarning, "/held".to_owned(), "is held by a lost node".to_owned(), advice)
         }
     };
     found.add(Problem {
         kind,
-        key: format!("budget/{}/{}#{stage}", budget.id, budget.period),
+        key: format!("budget/{}/{}{stage}", budget.id, budget.period),
         is_critical: kind == Type::BudgetSpent,
         team: &budget.team,
         subject,
         title: format!("Budget {subject}{owner}{place} {state}"),
-        detail: format!("{} {period}. {advice}", amounts(budget)),
+        detail: format!("{} {period}. {advice}", amounts(budget, amount)),
         path: &path,
     });
 }
 
+/// The arguments that name it to `octeliumctl ratelimit`.
+fn selector(budget: &RateLimit) -> String {
+    match budget::name_of(&budget.plugin) {
+        Some(name) => format!("--budget {name}"),
+        None => format!("{} --plugin {}", budget.service, budget.plugin.split(' ').next().unwrap_or_default()),
+    }
+}
+
 /// Like `$80.12 of $100.00`.
-fn amounts(budget: &RateLimit) -> String {
-    let [used, limit] = [budget.used, budget.limit];
+fn amounts(budget: &RateLimit, used: u64) -> String {
+    let limit = budget.limit;
     let cents = |micro: u64| format!("${}.{:02}", words::number(micro / 1_000_000), micro / 10_000 % 100);
     let exact = |micro: u64| format!("${}.{:06}", micro / 1_000_000, micro % 1_000_000);
     match budget.unit() {

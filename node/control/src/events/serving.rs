@@ -1,4 +1,4 @@
-//! What nodes notice while they serve, and keep only in their memory: failing providers, upstreams and exports, and changed tools.
+//! What nodes notice while they serve, and keep only in their memory: failing providers, upstreams and exports, changed tools, and memory pressure.
 
 mod report;
 
@@ -117,6 +117,9 @@ fn add(found: &mut Found, state: &State, finding: Finding) {
         ),
         Type::ExportFailing => {
             (format!("Telemetry isn't arriving at {part}"), format!("{}. Check the receiver.", items[0]))
+        }
+        Type::NodeUnhealthy => {
+            (format!("Node {part} is short of memory"), format!("{} Give it more memory, or add a node.", items[0]))
         }
         // A newer node knows more types.
         _ => return,

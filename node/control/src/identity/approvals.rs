@@ -19,6 +19,7 @@ use tokio::{
 use tonic::Code;
 
 use self::record::Kept;
+pub(crate) use self::request::occupancy;
 pub use self::{
     approver::Obstacle,
     decision::{Decision, DecisionError, Passkey, REASON_BYTES_MAX, Review},

@@ -54,7 +54,7 @@ pub use self::{
     refusal::{Reason, Refusal},
 };
 pub(crate) use self::{
-    device_code::Polled,
+    device_code::{Polled, occupancy},
     factors::{Holder, enforce as enforce_factors, is_abandoned},
     spent::{Once, sweep},
 };

@@ -26,7 +26,7 @@ use super::{
 use crate::events::{Outcome, settle_time};
 
 /// The most messages in an outbox. In those of the cluster's Notifiers, teams' events leave the last quarter free.
-const WAITING_MAX: usize = 200;
+pub const WAITING_MAX: usize = 200;
 /// What a Notifier was told in one [`Lane`], and the same for a team's Notifier.
 const LANE_BYTES_MAX: usize = 4 << 20;
 const TEAM_LANE_BYTES_MAX: usize = 512 << 10;
@@ -215,7 +215,7 @@ impl Round<'_> {
         let (input, mut lanes) = (self.input, BTreeMap::<Lane, Vec<Due<'_>>>::new());
         for (&fingerprint, &event) in open {
             let is_new = input.wants(event) && !told.contains(&fingerprint) && !told.contains(&(fingerprint | 1));
-            if is_new && let Some(waited) = self.overdue(fingerprint, settle_time(event.r#type())) {
+            if is_new && let Some(waited) = self.overdue(fingerprint, settle_time(event)) {
                 lanes.entry(lane(event)).or_default().push(Due { event, fingerprint, waited });
             }
         }

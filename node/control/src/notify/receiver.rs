@@ -1,12 +1,10 @@
 //! One attempt to deliver a message. The URL may be a credential, so no [`Failure`] has any part of it.
 
-use std::{sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use aws_lc_rs::hmac;
-use base64::{
-    Engine,
-    engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
-};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use futures_util::FutureExt;
 use http::{HeaderName, Method, StatusCode, header};
 use octelium_actors::teams::Confinement;
 use octelium_api::{Kind, Object, core::notifier::spec::webhook::Format, name, notifier, text, validate};
@@ -17,12 +15,12 @@ use octelium_http::{
 };
 use octelium_tokens::seal;
 use url::Url;
-use zeroize::Zeroizing;
 
-use super::message::Message;
-use crate::Inner;
+use super::{count_panic, message::Message};
+use crate::{Inner, change::signing_secret};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Standard Webhooks recommends 15 to 30 s.
+const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Of an error code in a response's body, such as Slack's `channel_is_archived`.
 const CODE_BYTES_MAX: usize = 60;
@@ -33,6 +31,13 @@ pub struct Failure {
     pub text: String,
     pub status: Option<StatusCode>,
     pub retry_after: Option<Duration>,
+}
+
+impl Failure {
+    /// By Standard Webhooks, the receiver wants no more messages.
+    pub fn is_gone(&self) -> bool {
+        self.status == Some(StatusCode::GONE)
+    }
 }
 
 impl From<String> for Failure {
@@ -47,6 +52,8 @@ pub struct Receiver {
     url: Url,
     pub is_slack: bool,
     key: Option<hmac::Key>,
+    /// What is amiss with the key.
+    pub warning: Option<String>,
     /// What its team may reach, if it has one.
     destinations: Option<Arc<Destinations>>,
 }
@@ -76,22 +83,30 @@ impl Receiver {
             None => notifier::written_url(resource).ok_or_else(|| "it has no URL".to_owned())?,
         };
         let webhook = notifier::webhook(resource).cloned().unwrap_or_default();
-        let key = match webhook.signing_secret.as_ref().map(|secret| &secret.from_secret) {
-            Some(name) => Some(
-                signing_key(text::secret(&open(name)?))
-                    .ok_or_else(|| format!("Secret `{name}` is empty, or has no Base64 after `whsec_`"))?,
-            ),
-            None => None,
+        let (key, warning) = match webhook.signing_secret.as_ref().map(|secret| &secret.from_secret) {
+            Some(name) => {
+                let data = open(name)?;
+                let key = hmac::Key::new(hmac::HMAC_SHA256, &signing_secret::key(name, &data)?);
+                (Some(key), signing_secret::warning(name, &data))
+            }
+            None => (None, None),
         };
         let is_slack = match webhook.format() {
             Format::Unset => notifier::is_slack(&url),
             format => format == Format::Slack,
         };
-        Ok(Self { url, is_slack, key, destinations })
+        Ok(Self { url, is_slack, key, warning, destinations })
     }
 
     /// Returns the status with which the receiver has accepted it.
     pub async fn send(&self, inner: &Inner, message: &Message) -> Result<StatusCode, Failure> {
+        AssertUnwindSafe(Box::pin(self.post(inner, message))).catch_unwind().await.unwrap_or_else(|_| {
+            count_panic(inner);
+            Err("the attempt failed inside the gateway; see the node's log".to_owned().into())
+        })
+    }
+
+    async fn post(&self, inner: &Inner, message: &Message) -> Result<StatusCode, Failure> {
         let client = inner.hooks.notifier_client.as_ref().ok_or_else(|| "this node has no client".to_owned())?;
         let _permit = match self.destinations {
             Some(_) => inner.notify.team_requests.acquire().await.ok(),
@@ -141,14 +156,6 @@ impl Receiver {
             retry_after,
         }
     }
-}
-
-fn signing_key(secret: &[u8]) -> Option<hmac::Key> {
-    let bytes = Zeroizing::new(match secret.strip_prefix(b"whsec_") {
-        Some(encoded) => STANDARD_NO_PAD.decode(str::from_utf8(encoded).ok()?.trim_end_matches('=')).ok()?,
-        None => secret.to_vec(),
-    });
-    (!bytes.is_empty()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 
 /// In seconds, or as a date (RFC 9110 §10.2.3).

@@ -37,6 +37,9 @@ pub struct Head {
     pub error: String,
     #[prost(int64, optional, tag = "6")]
     pub failing_since_unix: Option<i64>,
+    /// The versions of the settings with which the receiver has answered 410. An older leader ignores this, and tries again.
+    #[prost(string, repeated, tag = "7")]
+    pub disabled_versions: Vec<String>,
 }
 
 /// One open event that a message has announced, or many of a summary.

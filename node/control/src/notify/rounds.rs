@@ -12,7 +12,7 @@ use octelium_consensus::{Write, state::keyspace::NOTIFIERS};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    actor, page,
+    actor, count_if_panic, delivery, page,
     plan::{Changes, Input, Planner},
     records::{self, Head, OPEN, OUT, Records, Told},
 };
@@ -67,7 +67,9 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
         && Box::pin(replica.check_level(Level::MEMBERS)).await.is_err();
     let withheld: &[Type] = if is_mixed { &NEWER_TYPES } else { &[] };
     let planning = tokio::task::spawn_blocking(move || (plan_all(&own, &reading, withheld, &mut taken), taken));
-    let Ok((all, taken)) = planning.await else { return Ok(()) };
+    let planned = planning.await;
+    count_if_panic(inner, &planned);
+    let Ok((all, taken)) = planned else { return Ok(()) };
     for planned in &all {
         Box::pin(commit(inner, planned)).await?;
     }
@@ -93,6 +95,10 @@ fn plan_all(inner: &Inner, reading: &Reading, withheld: &[Type], planners: &mut 
     for stored in state.list(Kind::Notifier) {
         let Object::Notifier(resource) = &stored.object else { continue };
         let (uid, team) = (stored.object.uid(), name::suffix(stored.object.name()));
+        if delivery::is_disabled(inner, &state, uid) {
+            planners.remove(uid);
+            continue;
+        }
         let records = Records { state: &state, sealing: &inner.store.sealing, uid };
         let head = records.head();
         let changes = planners.entry(uid.to_owned()).or_default().plan(&Input {

@@ -2,6 +2,7 @@
 
 mod excerpt;
 mod query;
+pub(crate) mod removal;
 pub(super) mod sight;
 mod summary;
 #[cfg(test)]
@@ -27,7 +28,7 @@ const FLUSH_WITHIN: Duration = Duration::from_millis(1_500);
 /// Flushes budgets and usage, on a blocking thread. The answer is one byte if the log doesn't have them. `None`: it is another question.
 pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
     if question != QUESTION {
-        return None;
+        return removal::answer(views, question);
     }
     let flushing = async { timeout(FLUSH_WITHIN, views.budgets.flush()).await };
     Some(match Handle::current().block_on(flushing) {

@@ -6,6 +6,7 @@ pub mod planned;
 use std::{str::FromStr, sync::Arc};
 
 use aws_lc_rs::digest;
+use octelium_actors::slots;
 use octelium_api::{
     Kind,
     control::{ApplyRequest, ApplyResponse, Change, Result as ChangeResult, change, result::Operation},
@@ -95,9 +96,16 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     let now = store.now();
     // Checking thousands of documents takes time; other calls go on meanwhile.
     let linter = inner.hooks.linter.clone();
+    let (nodes, age_max) = (store.replica.known_members().len(), store.views.age_max);
     let checking = tokio::task::spawn_blocking(move || {
         let prepared = prepare(changes, now, linter.as_deref());
-        (warnings_of(&prepared, linter.as_deref()), Arc::new(prepared))
+        let mut warnings = warnings_of(&prepared, linter.as_deref());
+        for (change, warnings) in prepared.iter().zip(&mut warnings) {
+            if let Ok(Prepared::Put(draft, _)) = change {
+                warnings.extend(slots::warning(&draft.object, nodes, age_max));
+            }
+        }
+        (warnings, Arc::new(prepared))
     });
     let (warnings, prepared) = checking.await.map_err(|_| Status::unavailable("the check was interrupted"))?;
 

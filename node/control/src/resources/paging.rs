@@ -15,6 +15,7 @@ use octelium_api::{
     meta::{CommonListOptions, ListResponseMeta},
 };
 use octelium_consensus::{State, Stored};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Code;
@@ -184,6 +185,10 @@ impl Pages {
         while lists.len() > LISTS_MAX || lists.iter().map(|list| list.items.len()).sum::<usize>() > ITEMS_MAX {
             remove_oldest(&mut lists, |_| true);
         }
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("paged_lists", WhenFull::Evict, self.0.lock().len(), LISTS_MAX)
     }
 }
 

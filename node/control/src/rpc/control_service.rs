@@ -209,7 +209,7 @@ serve!(impl ControlService for ControlApi {
 
     async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Result<Response<RemoveNodeResponse>, Status> {
         let actor = actor(&request, SERVICE, "RemoveNode")?;
-        nodes::remove(&self.0, &actor, &request.get_ref().id).await?;
+        nodes::remove(&self.0, &actor, &request.get_ref().id, request.get_ref().force).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
 

@@ -17,6 +17,7 @@ mod keys;
 mod kinds;
 mod lists;
 mod locks;
+mod notifiers;
 mod oauth2;
 mod owned;
 mod policies;

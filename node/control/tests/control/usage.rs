@@ -3,7 +3,7 @@
 use std::{iter, time::Duration};
 
 use octelium_actors::{
-    budgets::{Budget, Claim, Every, Period, Unit},
+    budgets::{Budget, Claim, Every, OnUnavailable, Period, Unit},
     rate_limiter::Owner,
     usage::Names,
 };
@@ -85,7 +85,7 @@ async fn a_budget_keeps_its_name_over_a_restart_and_is_reset_by_it() {
         period,
         is_local: false,
         is_ceiling: false,
-        allows_unavailable: false,
+        on_unavailable: OnUnavailable::Deny,
         warn_at,
     };
     let (service_uid, key) = (&"uid".into(), "eval:ci-agent");

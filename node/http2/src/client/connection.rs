@@ -128,6 +128,10 @@ impl PooledConnection {
         let connection = self.shared.borrow();
         connection.streams_in_use == 0 && now - connection.unused_since >= since
     }
+
+    pub(super) fn streams_in_use(&self) -> usize {
+        self.shared.borrow().streams_in_use
+    }
 }
 
 impl Drop for PooledConnection {

@@ -105,6 +105,9 @@ pub async fn act(console: &Console) -> Outcome {
         console.call(CHECK_NOTIFIER, CheckNotifierRequest { name: name.clone() }).await
     };
     match testing.await {
+        Ok(test) if test.problem.is_empty() && !test.warning.is_empty() => {
+            console.note("warn", &format!("the test of `{name}` was delivered, but {}", test.warning))
+        }
         Ok(test) if test.problem.is_empty() => {
             console.note("good", &format!("the receiver of `{name}` has accepted the test"))
         }

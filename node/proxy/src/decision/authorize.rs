@@ -11,6 +11,7 @@ use octelium_actors::{
     sessions::SessionEntry,
     subject,
 };
+use octelium_http::occupancy::Occupancy;
 use octelium_policy::{Context, Grpc, Prospect};
 
 use super::{approval, context::RequestContext, in_flight, shadow::rules::Rules};
@@ -175,4 +176,8 @@ pub(crate) fn could_allow_upstream(
     let (session, upstream) = (session.map(AsRef::as_ref), subject::upstream_of(upstream));
     let context = context_of(route, session, Some(request), now_unix_nanos);
     access::could_send(route, session, &Context { upstream: Some(&upstream), ..context }, &Prospect::default())
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    PLANS.with_borrow(Plans::occupancy)
 }

@@ -4,6 +4,7 @@ use std::{cell::RefCell, sync::Arc};
 
 use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
 use octelium_api::Object;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::{BoundedMap, Budget, Context, EvalError};
 
 use crate::respond::{Code, Rejection};
@@ -83,5 +84,9 @@ impl GeneratedConfigs {
             self.0.borrow_mut().insert(key, config.clone());
         }
         Ok(config)
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("generated_configs", WhenFull::Evict, self.0.borrow().count(), GENERATED_MAX)
     }
 }

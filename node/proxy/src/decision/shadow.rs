@@ -17,6 +17,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use octelium_actors::{access::Reason, router::Route};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use tokio::{sync::Notify, time::sleep};
 
 use crate::{
@@ -218,4 +219,8 @@ impl Drop for Job {
             record();
         }
     }
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    Occupancy::new("shadow_jobs", WhenFull::Drop, JOBS.used(), JOBS_MAX)
 }

@@ -9,7 +9,10 @@ use octelium_actors::{
     sessions::{ConnectionId, SessionEntry, Sessions, entry::LiveToken, gate},
 };
 use octelium_consensus::SealingKey;
-use octelium_http::Headers;
+use octelium_http::{
+    Headers,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_policy::BoundedMap;
 use octelium_tokens::{
     TOKEN_CHARS, Token, TokenError, TokenKeys, TokenKind,
@@ -207,6 +210,16 @@ impl TokenVerifier {
 
     fn forget(&self, text: &str) {
         self.inner.borrow_mut().tokens.remove(text);
+    }
+
+    pub(crate) fn occupancy(&self) -> [Occupancy; 4] {
+        let inner = self.inner.borrow();
+        [
+            Occupancy::new("verified_tokens", WhenFull::Evict, inner.tokens.count(), TOKENS_MAX),
+            Occupancy::new("verified_cookies", WhenFull::Evict, inner.cookies.count(), TOKENS_MAX),
+            self.bearer.occupancy("verified_jwts"),
+            self.certificates.occupancy("verified_certificates"),
+        ]
     }
 }
 

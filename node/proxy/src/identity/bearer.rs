@@ -12,7 +12,10 @@ use octelium_actors::{
     router::{Route, header_rules::Authorization},
     sessions::SessionEntry,
 };
-use octelium_http::Headers;
+use octelium_http::{
+    Headers,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_policy::BoundedMap;
 
 use super::authenticate::AWS_TOKEN;
@@ -86,7 +89,8 @@ impl Inner {
     }
 
     fn keep(&mut self, text: &str, known: Known) {
-        if self.used.0 >= GENERATION_TOKENS || self.used.1 >= GENERATION_BYTES {
+        let bytes_max = GENERATION_BYTES.min(octelium_http::memory::JWTS.bytes_per_worker() / 2);
+        if self.used.0 >= GENERATION_TOKENS || self.used.1 >= bytes_max {
             (self.old, self.used) = (std::mem::take(&mut self.young), (0, 0));
         }
         let all = self.young.entry(text.into()).or_insert_with(|| Vec::with_capacity(1));
@@ -180,6 +184,11 @@ impl BearerTokens {
             }
         }
         verified
+    }
+
+    pub(crate) fn occupancy(&self, name: &'static str) -> Occupancy {
+        let inner = self.0.borrow();
+        Occupancy::new(name, WhenFull::Evict, inner.young.len() + inner.old.len(), 2 * GENERATION_TOKENS)
     }
 }
 

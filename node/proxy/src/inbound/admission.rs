@@ -15,6 +15,7 @@ use std::{
     },
 };
 
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
@@ -145,6 +146,15 @@ impl Connections {
     /// Connections now open.
     pub fn open(&self) -> usize {
         self.table.lock().len()
+    }
+
+    pub fn occupancy(&self) -> Vec<Occupancy> {
+        let mut all = vec![
+            Occupancy::new("requests", WhenFull::Refuse, self.requests.used(), self.limits.requests_max),
+            Occupancy::new("control_calls", WhenFull::Refuse, self.admin_calls.used(), ADMIN_CALLS_MAX),
+        ];
+        all.extend(self.table.lock().occupancy());
+        all
     }
 }
 

@@ -14,7 +14,11 @@ use std::{
 
 use bytes::Bytes;
 use octelium_actors::router::{self, Route};
-use octelium_http::Body;
+use octelium_http::{
+    Body,
+    memory::{Pressure, SMALL_BYTES_MAX},
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_llm::form;
 use octelium_openapi::Operation;
 use octelium_plugins::{
@@ -38,12 +42,22 @@ use crate::{
 pub const POLICY_BYTES_MAX: usize = 2 << 20;
 /// The largest body that is parsed on the worker's own thread. Larger ones would hold up its other requests.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+/// What a small body may need with its copies. No pressure refuses it.
+const SMALL_RESERVATION_BYTES: usize = 4 * SMALL_BYTES_MAX;
 /// All buffered bodies of the process together, see [`limit_buffers`].
 static BUFFERED_BYTES_MAX: AtomicUsize = AtomicUsize::new(256 << 20);
 
 static BUFFERED_BYTES: Pool = Pool::new();
 /// The part of it that [`Spare`] reservations hold.
 static SPARE_BYTES: Pool = Pool::new();
+
+/// The threads of each worker for work on large bodies.
+pub const THREADS_MAX: usize = 16;
+
+thread_local! {
+    /// Each job for those threads holds a clone.
+    static OFFLOADED: Arc<()> = Arc::default();
+}
 
 /// Limits the memory for buffered bodies, those of all nodes of this process together.
 pub fn limit_buffers(bytes: usize) {
@@ -89,6 +103,9 @@ impl octelium_plugins::Reservation for Reservation {
             self.shrink(bytes);
             return true;
         };
+        if bytes > SMALL_RESERVATION_BYTES && Pressure::EndLarge.is_reached() {
+            return false;
+        }
         let all = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
         // An address gets half of what other addresses leave, and a reserve on top for its other callers and Services.
         let fits_address = self.of_address.as_mut().is_none_or(|(usage, holding)| {
@@ -441,10 +458,23 @@ pub async fn offload_work<T: Send + 'static>(
     if length <= INLINE_BYTES_MAX {
         return Ok(work());
     }
-    let turn = share::turn(owner).await;
+    let turn = (share::turn(owner).await, OFFLOADED.with(Arc::clone));
     let working = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         work()
     });
     working.await.map_err(|error| Rejection::new(Code::Overloaded, error.to_string()))
+}
+
+pub(crate) fn occupancy() -> [Occupancy; 3] {
+    let bytes_max = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
+    [
+        Occupancy::new("buffered_bytes", WhenFull::Refuse, BUFFERED_BYTES.used(), bytes_max),
+        Occupancy::new("resend_bytes", WhenFull::Evict, SPARE_BYTES.used(), bytes_max / 4),
+        wait::occupancy(),
+    ]
+}
+
+pub(crate) fn thread_occupancy() -> Occupancy {
+    Occupancy::new("body_threads", WhenFull::Wait, OFFLOADED.with(Arc::strong_count) - 1, THREADS_MAX)
 }

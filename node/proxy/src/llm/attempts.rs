@@ -174,19 +174,33 @@ impl Attempts {
         let admission = self.open_account(recognized, deadline)?;
         self.plan.candidates.iter().filter(|one| one.is_cooling).for_each(|one| self.note_skipped(one, None));
         loop {
-            self.reserve(admission).await?;
+            self.reserve(admission).await.map_err(|failed| self.give_up(failed))?;
             if let Some(shadows) = shadows.take() {
                 shadows.start(&self.proxy, &self.exchange, &self.route, &self.plan, admission, &call);
             }
-            let Some(mut attempt) = self.prepare(recognized, deadline).await? else { return Ok(self.estimate()) };
+            let Some(mut attempt) = self.prepare(recognized, deadline).await.map_err(|failed| self.give_up(failed))?
+            else {
+                return Ok(self.estimate());
+            };
             match self.send(&mut attempt, recognized, deadline).await {
                 Ok(mut answer) => {
                     attempt.commit(&call, &mut answer);
                     return Ok(answer);
                 }
-                Err(failed) => Box::pin(self.judge(attempt, failed, recognized, deadline)).await?,
+                Err(failed) => Box::pin(self.judge(attempt, failed, recognized, deadline))
+                    .await
+                    .map_err(|failed| self.give_up(failed))?,
             }
         }
+    }
+
+    /// Ends the call. One that reached no provider may get its tokens of rate limits back.
+    fn give_up(&self, failed: impl Into<Failed>) -> Failed {
+        let failed = failed.into();
+        if !self.call.meter.borrow().attempts.iter().any(|attempt| attempt.is_sent) {
+            self.call.rate_limits.refund(&self.proxy, failed.rejection.code);
+        }
+        failed
     }
 
     /// Notes a target that isn't tried in its turn, and the parameter that it can't carry if that is why.

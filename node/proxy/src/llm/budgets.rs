@@ -264,18 +264,23 @@ pub(super) async fn reserve(
         }
         let (code, cause, left, pause) = match refused {
             Refused::Unavailable => return Err(unavailable(&limit.0, proxy.views.budgets.awaits_upgrade())),
+            Refused::PartSpent => return Err(part_spent(&limit.0)),
             Refused::Exceeded { retry_after, left } => {
-                (Code::BudgetExceeded, exceeded(&limit.0, needed, left), left, retry_after)
+                // No wait helps a request that is larger than the whole budget.
+                let pause = (needed <= limit.0.budget.limit).then_some(retry_after);
+                (Code::BudgetExceeded, exceeded(&limit.0, needed, left), left, pause)
             }
-            Refused::Held { left } => {
+            Refused::Held { left, is_stranded: true } => (Code::BudgetHeld, stranded(&limit.0, left), 0, None),
+            Refused::Held { left, is_stranded: false } => {
                 let seconds = RETRY_SECONDS[proxy.random.next() as usize % RETRY_SECONDS.len()];
-                (Code::BudgetHeld, blocked(&limit.0, left), 0, Duration::from_secs(seconds))
+                (Code::BudgetHeld, blocked(&limit.0, left), 0, Some(Duration::from_secs(seconds)))
             }
         };
         let is_hidden = is_hidden(&limit.0, exchange, route, plan);
         let cause = if is_hidden { without_amounts(&limit.0, code) } else { cause };
-        meter.borrow_mut().budgets.push(Held::refused(&limit, (left, pause), is_hidden));
-        return Err(Rejection::new(code, cause).with_response(limit.0.refusal.clone(), Some(pause)));
+        let reset = pause.unwrap_or_else(|| limit.0.budget.period.reset_after(plan.unix_nanos));
+        meter.borrow_mut().budgets.push(Held::refused(&limit, (left, reset), is_hidden));
+        return Err(Rejection::new(code, cause).with_response(limit.0.refusal.clone(), pause));
     }
     Ok(())
 }
@@ -317,7 +322,11 @@ async fn reserve_all(
         let owner = plugins::owner(route, exchange.session(), &exchange.request).of_shadow(is_shadow);
         timeline.begin(|| Operation::BudgetWait);
         let holds = Box::pin(budgets.reserve_all(&claims, wait, owner)).await;
-        timeline.end(matches!(holds, Err((_, Refused::Unavailable))).then_some(Code::RateLimitUnavailable).into());
+        timeline.end(
+            matches!(holds, Err((_, Refused::Unavailable | Refused::PartSpent)))
+                .then_some(Code::RateLimitUnavailable)
+                .into(),
+        );
         meter.borrow_mut().budgets.extend(plan.limits.iter().zip(holds?).map(admitted));
     }
     let outcome = fit(plan, endpoint, &mut meter.borrow_mut().budgets[earlier..]);
@@ -334,7 +343,7 @@ fn fit(plan: &mut Plan, endpoint: Endpoint, granted: &mut [Held]) -> Result<(), 
         let Some(hold) = hold else { continue };
         let need = Need::new(limit, prompt, model, endpoint);
         // Admitted without a reservation, as nobody knows what is left.
-        if *reserved == 0 && limit.budget.allows_unavailable && hold.unspent() > 0 {
+        if *reserved == 0 && limit.budget.allows_unavailable() && hold.unspent() > 0 {
             continue;
         }
         if need.least(candidates) > *reserved {
@@ -377,8 +386,22 @@ pub(super) fn without_amounts(limit: &TokenLimit, code: Code) -> String {
 }
 
 fn unavailable(limit: &TokenLimit, awaits_upgrade: bool) -> Rejection {
-    let when = if awaits_upgrade { "until all nodes are upgraded" } else { "now" };
+    let when = if awaits_upgrade { "until all nodes are upgraded" } else { "now; try again later" };
     Rejection::new(Code::RateLimitUnavailable, format!("what is left of {} can't be known {when}", name(limit)))
+}
+
+fn part_spent(limit: &TokenLimit) -> Rejection {
+    let cause =
+        format!("this node has no quorum, and has too little left of its part of {}; try again later", name(limit));
+    Rejection::new(Code::RateLimitUnavailable, cause)
+}
+
+fn stranded(limit: &TokenLimit, left: u64) -> String {
+    let (name, left) = (name(limit), amount(limit, left));
+    format!(
+        "{name} has {left} left, but a node that crashed or is cut off holds too much of that; an administrator can free it \
+         with `octeliumctl ratelimit release`"
+    )
 }
 
 fn blocked(limit: &TokenLimit, left: u64) -> String {

@@ -24,7 +24,7 @@ use crate::{
 
 /// The pause that a refused caller is asked to make.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
-const LOST: &str = "the node has lost the leader, and with it the call's slot";
+const LOST: &str = "the call has lost its slot, because nodes can't reach each other";
 
 /// What ends a response that has begun.
 pub(super) const LOST_WITHIN_RESPONSE: BodyError = BodyError::Plugin(Code::QueueUnavailable, LOST);
@@ -66,7 +66,7 @@ impl Place {
 
     /// `deadline` is that of the whole request.
     pub async fn wait(self, proxy: &Proxy, route: &Route, target: &Target, deadline: Instant) -> Result<Slot, Failed> {
-        let (service, config) = (slots::id(&["service", &route.uid]), &target.config.name);
+        let (service, config) = (slots::service(&route.uid), &target.config.name);
         let claim =
             Claim { service, pool: slots::pool(&route.uid, config), pool_max: target.max_concurrent, ..self.claim };
         let granted = proxy.views.slots.claim(claim).granted();
@@ -75,7 +75,12 @@ impl Place {
         let (code, cause) = match timeout(wait, granted).await {
             Ok(Ok(slot)) => return Ok(slot),
             Ok(Err(Refusal::Full)) => (Code::QueueFull, "the queue is full"),
-            Ok(Err(Refusal::Unavailable)) => (Code::QueueUnavailable, "no leader replies"),
+            Ok(Err(Refusal::Unavailable)) => {
+                (Code::QueueUnavailable, "no leader replies, and this node has no part of the limit")
+            }
+            Ok(Err(Refusal::Indivisible)) => {
+                (Code::QueueUnavailable, "no leader replies, and maxConcurrent is below the number of nodes")
+            }
             Err(_) => (Code::QueueTimeout, "none became free in time"),
         };
         Err(failed(code, format!("no slot at `{config}`: {cause}")))

@@ -67,6 +67,7 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
     let place = call.place.get().map_or("", AsRef::as_ref);
     let message = match () {
         () if is_public => rejection.cause.clone(),
+        () if code == Code::RateLimitUnavailable && report.is_refused_by_budget => rejection.cause.clone(),
         () if let Some(told) = crate::respond::told(rejection) => told,
         () if code == Code::UpstreamClosed && report.is_relayed => {
             format!("The provider broke off its answer. The decision ID is {id}.")
@@ -103,6 +104,7 @@ pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut
     let is_lasting = matches!(
         rejection.code,
         Code::UpstreamAuth
+            | Code::BudgetExceeded
             | Code::GuardBlocked
             | Code::SecretUnavailable
             | Code::ServiceDisabled

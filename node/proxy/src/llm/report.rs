@@ -23,6 +23,8 @@ pub(crate) struct Report {
     pub cache: Option<(Arc<Cache>, cache::Outcome)>,
     /// Whether the response's head was sent before its end was known.
     pub is_relayed: bool,
+    /// Unlike those of rate limits, the causes that budgets give are for the caller to read.
+    pub is_refused_by_budget: bool,
     /// Why such a response ended early.
     pub failure: Option<Rejection>,
     /// The provider's own words for a failure. They are for the caller alone, as they may repeat the prompt.

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use octelium_actors::router::mcp::hash;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_mcp::fields::{pack, unpack};
 use parking_lot::Mutex;
 use tokio::{
@@ -137,6 +138,14 @@ impl Post {
         if wishes.len() <= SUBSCRIPTIONS_MAX {
             self.wishes.put(Self::key(address), owner, Made(Arc::new(wishes), KEPT_FOR, bytes));
         }
+    }
+
+    pub fn occupancy(&self) -> [Occupancy; 3] {
+        [
+            self.wishes.occupancy(),
+            self.ended.occupancy(),
+            Occupancy::from_free("mcp_node_messages", WhenFull::Wait, self.sending.available_permits(), SENDING_MAX),
+        ]
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_mcp::Listing;
 use papaya::Guard;
 use tokio::{
@@ -59,12 +60,15 @@ pub struct Memory {
 impl Default for Memory {
     fn default() -> Self {
         let changes = [const { AtomicU64::new(0) }; 256];
+        let weights = [8, 8, 16, 1, 4];
+        let unit = octelium_http::memory::MCP.bytes() / weights.iter().sum::<usize>();
+        let [greetings, lists, items, paces, recalled] = weights.map(|weight| weight * unit);
         Self {
-            greetings: Shelf::new(32 << 20),
-            lists: Shelf::new(32 << 20),
-            items: Shelf::new(64 << 20),
-            paces: Shelf::new(4 << 20),
-            recalled: Shelf::new(16 << 20),
+            greetings: Shelf::new(greetings),
+            lists: Shelf::new(lists),
+            items: Shelf::new(items),
+            paces: Shelf::new(paces),
+            recalled: Shelf::new(recalled),
             tasks: Shelf::new(TASKS_MAX * ENTRY_BYTES),
             catalog_streams: Shelf::new(TASKS_MAX * ENTRY_BYTES),
             changed: watch::Sender::new(()),
@@ -93,6 +97,23 @@ impl Memory {
     /// The same for a catalog's stream. Idle clients may hold one at each server, which must leave room for calls.
     pub(super) fn catalog_stream(&self, owner: Owner) -> Option<Kept<()>> {
         self.catalog_streams.permit(owner)
+    }
+
+    pub fn occupancy(&self) -> Vec<Occupancy> {
+        let permits = |name, shelf: &Shelf<()>| {
+            Occupancy::new(name, WhenFull::Refuse, shelf.pool.used() / ENTRY_BYTES, TASKS_MAX)
+        };
+        let mut all = vec![
+            permits("mcp_tasks", &self.tasks),
+            permits("mcp_catalog_streams", &self.catalog_streams),
+            self.greetings.occupancy(),
+            self.lists.occupancy(),
+            self.items.occupancy(),
+            self.paces.occupancy(),
+            self.recalled.occupancy(),
+        ];
+        all.extend(self.post.occupancy());
+        all
     }
 }
 
@@ -218,6 +239,10 @@ impl<T: Clone> Shelf<T> {
 
     pub fn remove(&self, key: Key) {
         self.slots.pin().remove(&key);
+    }
+
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::new("mcp_cache_bytes", WhenFull::Evict, self.pool.used(), self.bytes_max)
     }
 
     fn keep(&self, owner: Owner, Made(value, life, bytes): Made<T>) -> Kept<T> {

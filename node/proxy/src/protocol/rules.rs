@@ -9,6 +9,12 @@ use super::Protocol;
 use crate::{decision::approval::Subject, exchange::Request, llm, mcp, respond::Rejection};
 
 impl Protocol {
+    /// Where a request notes its tokens of rate limits, if it may get them back.
+    #[inline]
+    pub(crate) fn receipts(&self) -> Option<&crate::plugins::Receipts> {
+        Some(&self.llm()?.rate_limits)
+    }
+
     /// A member of `ctx.request.llm`.
     pub(crate) fn llm_member(&self, request: &Request, field: LlmField) -> Result<Value, EvalError> {
         llm::view::member(self.llm().ok_or(EvalError::Missing)?, request, field)

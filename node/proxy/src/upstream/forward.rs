@@ -3,6 +3,7 @@
 mod addresses;
 mod affinity;
 mod balance;
+pub mod buffers;
 mod call;
 mod client_certificate;
 pub mod connect;

@@ -13,7 +13,10 @@ use octelium_actors::{
     sessions::{SessionEntry, UserEntry},
 };
 use octelium_consensus::SealingKey;
-use octelium_http::Headers;
+use octelium_http::{
+    Headers,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_policy::BoundedMap;
 use octelium_tokens::{browser::origin_of, identity::LIFE_SECONDS};
 use serde_json::{Value, json};
@@ -98,6 +101,10 @@ impl IdentityTokens {
             },
         );
         Ok(())
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("identity_tokens", WhenFull::Evict, self.known.borrow().count(), TOKENS_MAX)
     }
 }
 

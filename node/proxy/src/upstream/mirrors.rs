@@ -13,7 +13,10 @@ use std::{
 };
 
 use octelium_actors::router::{EffectiveConfig, Route, Routes, UpstreamAuth};
-use octelium_http::{Body, Headers, TimeLimit};
+use octelium_http::{
+    Body, Headers, TimeLimit,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_plugins::Reservation;
 
 use super::{caller_headers, header_rules};
@@ -242,4 +245,8 @@ fn remove_primarys(headers: &mut Headers, primary: &EffectiveConfig) {
     rules.request.add.iter().filter(|rule| !rule.append).for_each(|rule| headers.remove_all_spellings(rule.name()));
     let identity = rules.identity_token.iter().map(|token| &token.header);
     rules.request.remove.iter().chain(identity).for_each(|name| headers.remove_all_spellings(name));
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    Occupancy::new("mirror_copies", WhenFull::Drop, COPIES.used(), COPIES_MAX)
 }

@@ -31,7 +31,7 @@ use super::forward::{
 const CROSS_ORIGIN_HEADERS: [&[u8]; 4] = [b"accept", b"accept-language", b"content-type", b"user-agent"];
 
 /// Callers may choose the names of requests with limited destinations. Slow ones must not hold up the names of upstreams.
-static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
+pub(crate) static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
 
 /// One thread's client.
 #[derive(Clone)]

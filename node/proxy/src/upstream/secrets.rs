@@ -7,6 +7,7 @@ use http::HeaderValue;
 use octelium_actors::router::Routes;
 use octelium_api::text;
 use octelium_consensus::{SealingKey, Stored};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::BoundedMap;
 use zeroize::Zeroizing;
 
@@ -88,5 +89,9 @@ impl Secrets {
         value.set_sensitive(true);
         opened.insert(key, (stored.clone(), value.clone()));
         Ok(value)
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("secrets", WhenFull::Evict, self.opened.borrow().count(), OPENED_MAX)
     }
 }

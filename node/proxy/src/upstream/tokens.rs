@@ -13,6 +13,7 @@ use http::HeaderValue;
 use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::router::TokenClient;
 use octelium_consensus::Stored;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_http1::Pool;
 use octelium_policy::BoundedMap;
 use tokio::{sync::watch, time::Instant};
@@ -187,6 +188,11 @@ impl UpstreamTokens {
             }
             fetching.end(result.map(|issued| (issued, began)));
         });
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        let used = self.known.borrow().count().max(self.cache.entries.entry_count() as usize);
+        Occupancy::new("upstream_tokens", WhenFull::Evict, used, CLIENTS_MAX)
     }
 }
 

@@ -8,7 +8,10 @@ use octelium_actors::router::{
     user_token::{UserClient, Wanted},
 };
 use octelium_consensus::SealingKey;
-use octelium_http::{Body, Response};
+use octelium_http::{
+    Body, Response,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_policy::BoundedMap;
 use octelium_tokens::connection::Access;
 use url::form_urlencoded::byte_serialize;
@@ -102,6 +105,10 @@ impl UserTokens {
             Code::ConnectionRequired,
             format!("Connect your account in a browser, and then try again: {link}"),
         )
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("user_tokens", WhenFull::Evict, self.opened.borrow().count(), OPENED_MAX)
     }
 }
 

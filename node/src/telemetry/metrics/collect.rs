@@ -10,11 +10,18 @@ use octelium_actors::{
     membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, router::balancing::Condition,
     supervisor::Restarts,
 };
-use octelium_proxy::{inbound::admission::AdmissionError, observe::counts::CLASSES, respond::Code};
+use octelium_consensus::drained_key;
+use octelium_http::{memory::Pressure, occupancy::Occupancy};
+use octelium_proxy::{
+    inbound::{admission::AdmissionError, shed},
+    observe::counts::CLASSES,
+    respond::Code,
+};
 use octelium_telemetry::metrics::{Descriptor, Family, Point, SERIES_DEFAULT, Value};
 use opentelemetry_semantic_conventions::attribute as semconv;
 
 use super::{Sources, workers::WorkerGauges};
+use crate::system;
 
 impl Sources {
     /// All metrics with their present values, those of requests included.
@@ -31,7 +38,42 @@ impl Sources {
         self.gossip(&mut out);
         self.rate_limits(&mut out);
         self.notifications(&mut out);
+        self.pools(&mut out);
+        self.health(&mut out);
+        memory(&mut out);
         out.0
+    }
+
+    fn pools(&self, out: &mut Out) {
+        let all = self.occupancy();
+        let mut family = |name, help, value: fn(&Occupancy) -> usize| {
+            let points = all.iter().map(|one| {
+                let mut labels = vec![
+                    ("octelium.pool", one.pool.to_owned()),
+                    ("octelium.when_full", one.when_full.name().to_owned()),
+                ];
+                labels.extend_from_slice(&one.labels);
+                Point { labels, value: Value::Gauge(whole(value(one))), since: Duration::ZERO }
+            });
+            out.0.push(Family { descriptor: Descriptor::plain(name, help), points: points.collect() });
+        };
+        family("octelium.pool.used", "The items or bytes in a pool, queue or cache", |one| one.used);
+        family("octelium.pool.limit", "The most that a pool, queue or cache takes", |one| one.limit);
+    }
+
+    fn health(&self, out: &mut Out) {
+        let is_drained = self.replica.state().key(&drained_key(self.replica.node_id())).is_some();
+        let is_planned = is_drained || *self.leaving.borrow();
+        out.gauge("octelium.maintenance", "1 if the node is drained or was told to stop", f64::from(is_planned));
+        let is_lost = self.views.freshness.is_quorum_lost();
+        out.gauge("octelium.quorum_lost", "1 if no majority of the voters answers", f64::from(is_lost));
+        out.gauge("octelium.view_age_max_seconds", "The setting viewAgeMax", self.views.age_max.as_secs_f64());
+        let stall = self.replica.disk_stall().as_secs_f64();
+        out.gauge(
+            "octelium.disk_stall_seconds",
+            "How long a write takes while the disk hangs, fails or is slow",
+            stall,
+        );
     }
 
     fn notifications(&self, out: &mut Out) {
@@ -274,6 +316,15 @@ impl Sources {
                 "How long a member did not answer; reported by the leader",
                 &silent,
             );
+            let planned = named.iter().map(|(node, member)| {
+                let is_planned = member.is_drained || self.replica.has_announced_stop(member.id);
+                ([("node", node.as_str())], f64::from(is_planned))
+            });
+            out.gauges(
+                "octelium.raft_member_maintenance",
+                "1 if a member is drained or has announced a stop; reported by the leader",
+                &planned.collect::<Vec<_>>(),
+            );
         }
     }
 
@@ -319,6 +370,11 @@ impl Sources {
             "Requests for which there was no room for a counter or a wait",
             counters.rejected_at_capacity(),
         );
+        out.counter(
+            "octelium.rate_limit_local_admissions",
+            "Requests that this node admitted from its own part of a limit, without a quorum",
+            counters.parts.admitted(),
+        );
         let warnings = self.views.budgets.warnings();
         let percents: Vec<_> = warnings.iter().map(|(warning, _)| warning.percent.to_string()).collect();
         let series = warnings.iter().zip(&percents).map(|((warning, count), percent)| {
@@ -334,6 +390,20 @@ impl Sources {
             &series.collect::<Vec<_>>(),
         );
     }
+}
+
+fn memory(out: &mut Out) {
+    let usage = system::memory::usage();
+    out.gauge("octelium.memory_used_bytes", "The memory that the node uses", usage.used as f64);
+    out.gauge("octelium.memory_limit_bytes", "The memory that it may use", usage.limit as f64);
+    out.gauge("octelium.memory_available_bytes", "The memory that it can still get", usage.available as f64);
+    let help = "0: none; 1: caches shrink; 2: large requests are refused; 3: they are ended";
+    out.gauge("octelium.memory_pressure", help, f64::from(Pressure::current() as u8));
+    out.counter(
+        "octelium.memory_shed_requests",
+        "Requests that were refused or ended for lack of memory",
+        shed::count(),
+    );
 }
 
 fn result(waited: WaitOutcome) -> &'static str {

@@ -157,7 +157,7 @@ fn answer(
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
             response
         }
-        ("/readyz", Some(metrics)) => match metrics.unready() {
+        ("/readyz", Some(metrics)) => match metrics.probe(request.uri().query()) {
             None => text(StatusCode::OK, "ok\n".to_owned()),
             Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
         },

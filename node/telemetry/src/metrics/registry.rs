@@ -150,6 +150,16 @@ impl Registry {
         let tables = self.tables.lock().snapshot(self.started.elapsed());
         tables.iter().filter(|table| table.is_enabled).flat_map(Table::families).collect()
     }
+
+    /// The series of the instrument that has the most.
+    pub fn most_series(&self) -> usize {
+        self.tables.lock().list.iter().map(|table| table.series.len()).max().unwrap_or(0)
+    }
+
+    /// How many series an instrument can have.
+    pub fn series_max(&self) -> usize {
+        self.tables.lock().series_max
+    }
 }
 
 impl Tables {

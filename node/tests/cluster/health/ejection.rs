@@ -28,7 +28,8 @@ async fn an_endpoint_that_answers_503_costs_under_one_percent() {
     }
     for (name, callers) in [("one", 1), ("four", 4)] {
         cluster.api.apply(&[balanced(name, &[good.url(), bad.url()], json!({}))]).await;
-        let all = (0..32).map(|number| statuses(&cluster, name, &tokens[number % callers], 62 + number % 2));
+        // Every connection may have a request there before the first failure is known, so they must be well below 20.
+        let all = (0..8).map(|number| statuses(&cluster, name, &tokens[number % callers], 250));
         let all = join_all(all).await.concat();
         let failed = all.iter().filter(|status| **status != 200).count();
         assert!(all.len() == 2000 && (1..20).contains(&failed), "{name}: {failed} failed");

@@ -81,6 +81,7 @@ async fn job_2_l13_a_key_does_one_thing_until_it_is_locked() {
 
 #[tokio::test]
 async fn jobs_4_and_10_budgets_hold_and_reports_say_who_spent_what() {
+    crate::support::calendar::avoid_midnight_in_berlin().await;
     let gateway = Gateway::start().await;
     let Some(ctl) = Ctl::new(&gateway).await else { return };
     ctl.apply(&[POLICY, BUDGETS, AGENT], None).await;

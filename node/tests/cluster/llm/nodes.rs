@@ -102,7 +102,8 @@ async fn a_ceiling_is_spent_and_holds_although_the_leader_is_killed() {
 async fn of_two_callers_on_two_nodes_only_one_gets_the_last_cent_while_the_leader_is_killed() {
     let mut gateway = Gateway::three().await;
     let models = json!([{ "name": "ok", "targets": [{ "config": "oai", "price": { "request": "0.01" } }] }]);
-    let each = budget("each", json!({ "budget": "0.02", "key": { "eval": "ctx.request.llm.texts[0]" } }));
+    let each =
+        budget("each", json!({ "budget": "0.02", "mode": "STRICT", "key": { "eval": "ctx.request.llm.texts[0]" } }));
     gateway.apply(&[gateway.service("ai", json!({ "models": models, "plugins": [each] }))]).await;
     let (leader, others) = take_leader(&mut gateway).await;
     let ask = |race: usize, side: usize| chat("ok").saying(&format!("race {race}")).on(others[side]);

@@ -4,13 +4,13 @@ use std::{fs, path::PathBuf};
 
 use futures_util::future::join_all;
 use octelium_api::control::{
-    ListRateLimitsRequest, ReleaseRateLimitsRequest, RemoveNodeRequest, SetNodeDrainedRequest, SummarizeUsageRequest,
-    Usage,
+    ListEventsRequest, ListRateLimitsRequest, ReleaseRateLimitsRequest, RemoveNodeRequest, SetNodeDrainedRequest,
+    SummarizeUsageRequest, Usage,
 };
 use serde_json::{Value, json};
 
 use crate::{
-    fixtures::llm::counters,
+    fixtures::llm::{Ctl, counters},
     ports::free,
     support::{
         llm::{Gateway, ask::chat, budget, exchange::Exchange, with},
@@ -158,10 +158,19 @@ async fn a_node_that_is_drained_and_removed_leaves_its_usage_and_no_share() {
     let membership: Value = serde_json::from_str(&gateway.nodes[2].read("data/cluster/membership.json")).unwrap();
     let id = membership["nodeId"].as_str().unwrap().to_owned();
     gateway.api.control().set_node_drained(SetNodeDrainedRequest { id: id.clone(), is_drained: true }).await.unwrap();
+    let refusal = until("the count", async || {
+        let request = RemoveNodeRequest { id: id.clone(), force: false };
+        let refusal = gateway.api.control().remove_node(request).await.unwrap_err();
+        refusal.message().contains("has 1 of its calls to models in flight").then_some(refusal)
+    })
+    .await;
+    assert!(refusal.code() == tonic::Code::FailedPrecondition && refusal.message().contains("--force"), "{refusal}");
     gateway.openai.release(1);
     assert!(running.finish().await.is_whole);
-    until("the removal", async || gateway.api.control().remove_node(RemoveNodeRequest { id: id.clone() }).await.ok())
-        .await;
+    until("the removal", async || {
+        gateway.api.control().remove_node(RemoveNodeRequest { id: id.clone(), force: false }).await.ok()
+    })
+    .await;
     for (service, calls) in [("typical", 5), ("ceiling", 1)] {
         assert_eq!(settled(&gateway, service, calls).await.micro_dollars, calls * COST);
     }
@@ -221,6 +230,45 @@ async fn a_journal_that_is_copied_back_charges_nothing_twice() {
         assert_eq!(settled(&gateway, "ceiling", calls).await.micro_dollars, calls * COST);
         crash(&mut gateway, 0).await;
     }
+}
+
+/// Cuts three streams under the ceiling off, and gives the journal another boot's ID and this tail.
+async fn reboot_during_streams(tail: &[u8]) -> Gateway {
+    let mut gateway = with_services(Gateway::start().await).await;
+    let _streams = join_all((0..3).map(|_| stream(&gateway, "ceiling", 0))).await;
+    gateway.nodes[0].process.take().unwrap().kill().await;
+    for (path, mut bytes) in journals(&gateway) {
+        bytes[8..44].fill(b'0');
+        fs::write(path, [&bytes, tail].concat()).unwrap();
+    }
+    restart(&mut gateway).await;
+    gateway
+}
+
+#[tokio::test]
+async fn a_reboot_charges_the_calls_that_it_cut_and_frees_the_rest() {
+    let gateway = reboot_during_streams(b"").await;
+    assert_eq!(settled(&gateway, "ceiling", 3).await.estimated_requests, 3);
+    assert_ceiling_is_free(&gateway).await;
+}
+
+#[tokio::test]
+async fn what_stays_held_after_a_reboot_is_announced_with_its_command() {
+    let gateway = reboot_during_streams(b"torn").await;
+    let event = async || {
+        let events = gateway.api.control().list_events(ListEventsRequest::default()).await.unwrap().into_inner().events;
+        events.into_iter().find(|event| event.title.ends_with("is held by a lost node"))
+    };
+    let detail = until("the event", &event).await.detail;
+    assert_eq!(usage(&gateway, "ceiling").await.estimated_requests, 3);
+    let refused = open(&gateway, "ceiling", 0, "gpt-ok", OUTPUT_MAX).await.finish().await;
+    assert_eq!((refused.short(), refused.header("retry-after")), ((429, "BUDGET_HELD"), None));
+    assert!(refused.text().contains("`octeliumctl ratelimit release`"), "{}", refused.text());
+
+    let Some(ctl) = Ctl::new(&gateway).await else { return };
+    ctl.run(detail.split('`').nth(1).unwrap().trim_start_matches("octeliumctl ")).await;
+    until("the event's end", async || event().await.is_none().then_some(())).await;
+    assert_ceiling_is_free(&gateway).await;
 }
 
 /// `damage` gets a journal at the crash and an earlier copy of it, and returns what remains.

@@ -86,7 +86,7 @@ async fn text_of(mut body: h2::RecvStream) -> String {
 }
 
 #[tokio::test]
-async fn model_calls_finish_after_other_requests_were_cut() {
+async fn a_node_waits_for_model_calls_but_not_for_a_request_that_hangs() {
     let (mut gateway, silent) = (start(LONG).await, Upstream::start(|_| Reply::Hang).await);
     gateway.apply(&[service("web", &silent.url(), json!({ "isAnonymous": true, "authorization": null }))]).await;
     let other = Exchange::open(gateway.nodes[0].http, get("web", "/")).await;
@@ -98,12 +98,12 @@ async fn model_calls_finish_after_other_requests_were_cut() {
     until("the other request", async || silent.seen().pop()).await;
 
     terminate(&gateway.nodes[0]).await;
-    assert_eq!(other.finish().await.short(), (504, "REQUEST_TIMEOUT"));
     gateway.openai.release(4);
     for (first, second, end) in calls {
         let texts = [first.finish().await.text(), text_of(soon("the head", second).await.unwrap().into_body()).await];
         assert!(texts.iter().all(|text| text.contains(end)), "{texts:?}");
     }
+    assert_eq!(other.finish().await.short(), (503, "NODE_STOPPING"));
     assert_eq!(gateway.nodes[0].process.take().unwrap().ended().await.code, Some(0));
 
     gateway.nodes[0].restart().await;
@@ -172,7 +172,7 @@ async fn streams_can_be_retried_if_their_node_is_removed_or_has_no_majority() {
     let streams = open_streams(&gateway, 2).await;
     let membership: Value = serde_json::from_str(&gateway.nodes[2].read("data/cluster/membership.json")).unwrap();
     let id = membership["nodeId"].as_str().unwrap().to_owned();
-    gateway.api.control().remove_node(RemoveNodeRequest { id }).await.unwrap();
+    gateway.api.control().remove_node(RemoveNodeRequest { id, force: true }).await.unwrap();
     assert_retryable(streams).await;
 
     let streams = open_streams(&gateway, 1).await;

@@ -1,7 +1,7 @@
 //! How long a browser's Session lasts: through crashes and absences, until it is ended.
 
 use octelium_api::{
-    control::{GetClusterRequest, SetLockRequest, WaitForIndexRequest, node::Role},
+    control::{SetLockRequest, WaitForIndexRequest, node::Role},
     core::credential_token,
     meta::ObjectReference,
 };
@@ -187,7 +187,7 @@ async fn each_step_may_reach_another_node_and_one_may_lag() {
     assert!(tabs.iter().all(|page| page.text() == "hello"), "{tabs:?}");
     assert_eq!(sessions_of(&api, "dave-*").await.len(), 1);
 
-    let cluster = api.control().get_cluster(GetClusterRequest {}).await.unwrap().into_inner();
+    let cluster = voters(&api, 3).await;
     let follows =
         |member: &&Member| cluster.nodes.iter().any(|node| node.id == member.id() && node.role() != Role::Leader);
     let lagging = members.iter().find(follows).unwrap().process();

@@ -84,7 +84,7 @@ async fn no_restart_clock_copy_or_removal_extends_view_age_max() {
 
     let api = first.api(first).await;
     until("the removal", async || {
-        api.control().remove_node(RemoveNodeRequest { id: third.id(), ..Default::default() }).await.ok()
+        api.control().remove_node(RemoveNodeRequest { id: third.id(), force: false }).await.ok()
     })
     .await;
     becomes(third, &kept, TOO_OLD).await;

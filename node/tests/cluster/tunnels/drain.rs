@@ -146,12 +146,11 @@ async fn a_node_that_stops_finishes_the_requests_in_its_tunnels() {
     let private = service("private", &upstream.url, json!({ "isPublic": false }));
     cluster.api.apply(&[served("svc", &upstream.url, json!({})), private]).await;
     let local = free();
-    let client = machine.connect(&["--serve-all", "-p", &format!("private:{local}"), "--transport", "udp"]).await;
+    let _client = machine.connect(&["--serve-all", "-p", &format!("private:{local}"), "--transport", "udp"]).await;
     let (mut serving, _idle) = upstream.begin(cluster.http, "svc").await;
     let (mut published, mut idle) = upstream.begin(local, "localhost:1").await;
     let finishing = async {
-        assert!(idle.closed().await);
-        client.says("cannot connect to").await;
+        assert_eq!(idle.call(&get("localhost:1", "/")).await.status, 200, "a lone node serves while it waits");
         upstream.finish(&mut [&mut serving, &mut published]).await;
     };
     tokio::join!(soon("the node's end", Box::pin(cluster.stop())), finishing);
@@ -159,7 +158,8 @@ async fn a_node_that_stops_finishes_the_requests_in_its_tunnels() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_serves_through_the_next_node_while_relayed_requests_finish() {
-    let Some((mut members, api, machine, target)) = start_with(&["--drain-timeout", DRAIN_TIMEOUT]).await else {
+    let timeouts = ["--drain-timeout", "300ms", "--model-drain-timeout", DRAIN_TIMEOUT];
+    let Some((mut members, api, machine, target)) = start_with(&timeouts).await else {
         return;
     };
     let upstream = Slow::start().await;
@@ -174,6 +174,8 @@ async fn a_client_serves_through_the_next_node_while_relayed_requests_finish() {
     let gateway = members[0].process.take().unwrap();
     gateway.send("TERM").await;
     until("the next tunnel", async || (client.output().matches("Connected to").count() == 2).then_some(())).await;
+    let log = || std::fs::read_to_string(members[0].directory.path().join("errors")).unwrap();
+    until("drainTimeout", async || log().contains("other long work").then_some(())).await;
     assert_eq!(other.call(&post("slow", "/", "")).await.status, 200);
     upstream.finish(&mut [&mut held]).await;
     assert_eq!(gateway.ended().await.code, Some(0));

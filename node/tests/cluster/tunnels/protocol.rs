@@ -23,7 +23,7 @@ use super::raw::{open, serving_all};
 use crate::{
     fixtures::tunnels::{of_clients, served},
     support::{
-        api::{deletion, soon_over},
+        api::{deletion, end_soon},
         cluster::Cluster,
         manifest::{resource, workload},
         until,
@@ -147,9 +147,12 @@ async fn a_tunnel_ends_with_its_session() {
             ),
             "deleted" => drop(cluster.api.core().delete_user(deletion(how)).await.unwrap()),
             _ => {
-                let mut session = cluster.api.session_of(&cluster, &login.access).await;
-                session.spec.as_mut().unwrap().expires_at = Some(soon_over());
-                cluster.api.core().update_session(session).await.unwrap();
+                end_soon(async |end| {
+                    let mut session = cluster.api.session_of(&cluster, &login.access).await;
+                    session.spec.as_mut().unwrap().expires_at = Some(end);
+                    cluster.api.core().update_session(session).await
+                })
+                .await;
             }
         }
         let ended = opened.event().await.unwrap_err();

@@ -192,6 +192,7 @@ async fn cap_writes_the_reserved_output_into_a_request_without_a_maximum() {
     let refused = gateway.ask(&chat("gpt-full").max(100_001)).await;
     assert_refused(&refused, 429, EXCEEDED);
     assert!(refused.text().contains("allows only 100000 tokens in all"), "{}", refused.text());
+    assert_eq!((refused.header("retry-after"), refused.header("x-should-retry")), (None, Some("false")));
 }
 
 #[tokio::test]

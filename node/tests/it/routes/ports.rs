@@ -106,6 +106,8 @@ async fn ports_drain_with_the_node_and_are_open_when_it_has_started_with_routes(
     let mut upstream = Connection::over(soon("the request", slow.accept()).await.unwrap().0);
     until_received(&mut upstream, "\r\n\r\n").await;
 
+    // As a member of a cluster does. A lone node would serve on.
+    cluster.node.shutdown().enter(octelium_proxy::shutdown::Phase::Draining);
     drop(cluster.api);
     let finishing = async {
         assert!(idle.closed().await);

@@ -16,13 +16,30 @@ use tokio::{
 
 use self::pods::{NODES, Pods};
 use super::server::Server;
-use crate::support::until;
+use crate::{fixtures::containers::eventually, support::until};
 
 const RECOVER: &[&str] = &["recover", "--others-are-gone"];
 
 async fn recorded(pods: &Pods) -> Value {
     let name = format!("{}-cluster", pods.release.name);
     pods.release.wait("configmap", &name, |_| true).await["data"]["cluster"].clone()
+}
+
+/// Starts a pod whose API server never answers, for as long as the result lives.
+async fn spawn_without_api_server(pods: &mut Pods, pod: u8) -> TcpListener {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut kubeconfig: Value = serde_json::from_slice(&fs::read(&pods.release.kubeconfig).unwrap()).unwrap();
+    kubeconfig["clusters"][0]["cluster"]["server"] = json!(format!("https://{}", silent.local_addr().unwrap()));
+    fs::write(pods.file(pod, "kubeconfig"), kubeconfig.to_string()).unwrap();
+    pods.settings.insert("KUBECONFIG", pods.file(pod, "kubeconfig").display().to_string());
+    pods.spawn(pod);
+    pods.settings.remove("KUBECONFIG");
+    silent
+}
+
+/// A pod's status, as its kubelet would write it.
+fn ready(status: &str) -> Value {
+    json!({ "status": { "conditions": [{ "type": "Ready", "status": status }] } })
 }
 
 #[tokio::test]
@@ -125,22 +142,16 @@ async fn voters_stop_in_turn_unless_all_stop_and_scaling_to_0_keeps_everything()
     pods.lose_volume(0).await;
     fs::rename(pods.file(0, "old"), pods.file(0, "data")).unwrap();
     pods.spawn(0);
-    pods.waits_for(0, "scale statefulset gateway --replicas=3").await;
-    for (path, expected) in [("/startupz", 200), ("/livez", 200), ("/readyz", 503)] {
-        assert_eq!(pods.probe(0, path).await, expected, "{path}");
-    }
+    let advice = "scale statefulset gateway --replicas=3";
+    pods.status(0, advice, |status| status.is_ready && status.warning.contains(advice)).await;
+    assert!(pods.exec(0, &["rescue"], b"").await.unwrap_err().contains(advice));
+    assert!(pods.serves(0, "kept").await);
 
     pods.scale(3).await;
     // What `fsGroup` does.
     fs::set_permissions(pods.file(1, "data/sealing.key"), fs::Permissions::from_mode(0o660)).unwrap();
     pods.start(&[1]).await;
-    // This one doesn't reach the API server.
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut kubeconfig: Value = serde_json::from_slice(&fs::read(&pods.release.kubeconfig).unwrap()).unwrap();
-    kubeconfig["clusters"][0]["cluster"]["server"] = json!(format!("https://{}", silent.local_addr().unwrap()));
-    fs::write(pods.file(2, "kubeconfig"), kubeconfig.to_string()).unwrap();
-    pods.settings.insert("KUBECONFIG", pods.file(2, "kubeconfig").display().to_string());
-    pods.spawn(2);
+    let _silent = spawn_without_api_server(&mut pods, 2).await;
     assert_eq!(pods.settled(3).await, before);
     assert!(pods.serves(2, "kept").await);
 }
@@ -157,6 +168,9 @@ async fn the_last_pod_stays_ready_and_recovers_the_cluster() {
     pods.kill(2).await;
     pods.spawn(0);
     pods.waits_for(0, "octelium-node recover --others-are-gone").await;
+    for (path, expected) in [("/startupz", 200), ("/livez", 200), ("/readyz", 503)] {
+        assert_eq!(pods.probe(0, path).await, expected, "{path}");
+    }
     pods.exec(0, &["found", "--empty"], b"").await.unwrap_err();
     // A member that is too slow to answer isn't lost either.
     pods.signal(&[1], "STOP").await;
@@ -167,6 +181,33 @@ async fn the_last_pod_stays_ready_and_recovers_the_cluster() {
     assert_eq!(pods.probe(1, "/readyz").await, 200);
     assert!(pods.serves(1, "kept").await);
 
+    // Without the API server it serves too, but may be the one that is cut off. Its stop waits for nobody.
+    pods.kill(0).await;
+    pods.kill(1).await;
+    let _silent = spawn_without_api_server(&mut pods, 1).await;
+    pods.waits_for(1, "hasn't caught up").await;
+    assert!(pods.serves(1, "kept").await);
+    pods.stop(&[1]).await;
+
+    // A rolling update doesn't go on to a pod of the old revision.
+    let by_hand = json!({ "spec": { "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } } });
+    pods.release.patch("statefulset", "gateway", by_hand).await;
+    pods.release
+        .wait("statefulset", "gateway", |set| set["status"]["observedGeneration"] == set["metadata"]["generation"])
+        .await;
+    pods.release.kubectl(&["label", "pod", "gateway-2", "--overwrite", "controller-revision-hash=old"]).await;
+    pods.release.patch("pod", "gateway-2", ready("True")).await;
+    pods.spawn(1);
+    pods.waits_for(1, "hasn't caught up").await;
+    let surveys = || pods.release.calls().iter().filter(|call| call.ends_with("/configmaps/gateway-cluster")).count();
+    let so_far = surveys();
+    eventually("two surveys", async || (surveys() >= so_far + 2).then_some(())).await;
+    assert_eq!((pods.probe(1, "/readyz").await, pods.probe(1, "/readyz?exclude=quorum").await), (503, 200));
+    pods.release.patch("pod", "gateway-2", ready("False")).await;
+    pods.status(1, "ready as the last pod", |status| status.is_ready).await;
+    assert!(pods.serves(1, "kept").await);
+
+    pods.spawn(0);
     pods.exec(1, RECOVER, b"").await.unwrap();
     // A volume of the old cluster comes back after all.
     pods.spawn(2);
@@ -179,7 +220,7 @@ async fn a_pod_that_is_cut_off_becomes_unready() {
     let Some(mut pods) = Pods::install(2).await else { return };
     // The nodes reach each other through relays.
     let mut network = JoinSet::new();
-    pods.settings.insert("VIEW_AGE_MAX", "4s".to_owned());
+    pods.settings.insert("VIEW_AGE_MAX", "1h".to_owned());
     for pod in [0, 1] {
         let (relay, target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), pods.address(pod, NODES));
         pods.settings.insert("CLUSTER_ADDRESS", relay.local_addr().unwrap().to_string());
@@ -198,7 +239,7 @@ async fn a_pod_that_is_cut_off_becomes_unready() {
     drop(network);
     let refusal = pods.exec(1, RECOVER, b"").await.unwrap_err();
     assert!(refusal.contains("this pod is cut off"), "{refusal}");
-    pods.waits_for(1, "view too old").await;
+    pods.waits_for(1, "cut off").await;
     assert_eq!((pods.probe(0, "/readyz").await, pods.probe(1, "/readyz").await), (200, 503));
 }
 

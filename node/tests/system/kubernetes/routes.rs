@@ -4,13 +4,15 @@ mod annotations;
 mod chromium;
 mod example;
 mod ingress;
+mod outage;
 mod site;
 
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use self::site::{Port, Site, items, request};
 use crate::{
-    fixtures::containers::eventually,
+    fixtures::{containers::eventually, nodes::ALONE},
     kubernetes::server::{Release, Server},
     support::{
         api::deletion,
@@ -78,21 +80,35 @@ async fn a_gateway_serves_its_routes_from_the_installation_of_the_crds_until_it_
     shop.add_backend().await;
     install_crds_late(&site).await;
     let (service, port) = a_gateway_is_programmed_once_it_can_be_reached(&site, &shop).await;
-    certificates_follow_their_secret(&shop, &service).await;
+    let authority = certificates_follow_their_secret(&shop, &service).await;
     the_kubernetes_service_is_kept_and_nobody_elses_is_taken(&site, &shop, &service).await;
     an_invalid_route_is_closed_and_spoils_no_other(&shop, port).await;
     a_policy_demands_login_and_its_deletion_closes_the_route(&site, &shop, port).await;
     a_teams_routes_have_its_rights(&site, port).await;
+    a_restart_keeps_the_port_and_its_connections(&site, port).await;
     example::follow(&site).await;
     let site = an_outage_removes_nothing_and_a_new_leader_only_what_is_gone(site, &shop, port).await;
+    let site = Box::pin(outage::survive(site, &shop, &service, authority.path())).await;
 
-    let site = site.restart(&[], async || {}).await;
+    let site = site.restart(ALONE, async || {}).await;
     eventually("all is deleted", async || site.stored().await.is_empty().then_some(())).await;
     assert!(!port.is_open().await);
     let lists_secrets = |call: &&String| {
         call.contains(" /api/v1/") && call.contains("/secrets?") && !call.contains("fieldSelector=metadata.name")
     };
     assert_eq!(site.release.calls().iter().find(lists_secrets), None);
+}
+
+async fn a_restart_keeps_the_port_and_its_connections(site: &Site, port: Port) {
+    let mut idle = Connection::plain(port.0).await;
+    assert_eq!(idle.call(&request(HOST, "/home")).await.status, 200);
+    let restart = ["restart", "--data-dir", site.node.data_dir.to_str().unwrap()];
+    let refused = eventually("the restart's end", async || (!port.is_open().await).then_some(()));
+    tokio::select! {
+        exit = crate::support::process::run(&restart) => assert_eq!(exit.code, Some(0), "{exit:?}"),
+        () = refused => panic!("a connection was refused"),
+    }
+    assert_eq!(idle.call(&request(HOST, "/home")).await.status, 200);
 }
 
 async fn install_crds_late(site: &Site) {
@@ -146,7 +162,8 @@ async fn a_gateway_is_programmed_once_it_can_be_reached(site: &Site, shop: &Rele
     (name, port)
 }
 
-async fn certificates_follow_their_secret(shop: &Release, service: &str) {
+/// Returns the certificate of their authority.
+async fn certificates_follow_their_secret(shop: &Release, service: &str) -> NamedTempFile {
     let authority = Authority::new();
     let ((certificate, key), (_, other_key)) = (authority.certificate(&[HOST]), authority.certificate(&[HOST]));
     let secret = |key: String| {
@@ -160,11 +177,12 @@ async fn certificates_follow_their_secret(shop: &Release, service: &str) {
     shop.apply(secret(key.serialize_pem())).await;
     has(shop, "gateway/edge", listener, ("Programmed", "True"), "").await;
 
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = NamedTempFile::new().unwrap();
     std::fs::write(file.path(), &authority.pem).unwrap();
     let port = shop.leads_to(service, 443, &["gateway-0"]).await;
     let mut connection = Connection::tls_as(port.0, HOST, file.path()).await;
     assert_eq!(connection.call(&request(HOST, "/home")).await.status, 200);
+    file
 }
 
 async fn the_kubernetes_service_is_kept_and_nobody_elses_is_taken(site: &Site, shop: &Release, service: &str) {

@@ -6,7 +6,7 @@ use octelium_api::llm::catalog::matches;
 const REMEDIES: &[(&str, &str)] = &[
     ("*master_key *key_generat*", "give each caller a key with `octeliumctl create key`"),
     ("database_* *_in_db *redis* proxy_batch_*", "the cluster keeps its own state"),
-    ("rpm *rpm_limit", "to limit requests, add a `rateLimit` plugin"),
+    ("rpm *rpm_limit", "to limit requests, add a `rateLimit` plugin with `onUnavailable: LOCAL`"),
     ("tpm *tpm_limit *budget*", "add a Budget to limit spending, or a `tokenRateLimit` plugin to limit tokens"),
     ("*retries *retry*", "a failed request goes to the model's next target"),
     ("*cooldown* allowed_fails*", "failing targets cool down automatically"),

@@ -1,12 +1,17 @@
 //! What one node has noticed while it serves. Nodes exchange these messages: never change or reuse a tag.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::{Duration, Instant},
+};
 
 use octelium_actors::{
     Views,
     router::{Route, balancing::Condition, mcp::Server, pins::Pins},
 };
 use octelium_api::core::event::Type;
+use octelium_http::memory::Pressure;
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::reports::{access_log::Source, models, traffic::health};
@@ -39,7 +44,7 @@ pub struct Finding {
     pub key: String,
     #[prost(string, tag = "3")]
     pub service: String,
-    /// The provider's configuration, the MCP server or the receiver of telemetry.
+    /// The provider's configuration, the MCP server, the receiver of telemetry or the node.
     #[prost(string, tag = "4")]
     pub part: String,
     /// Names of models or tools, or else sentences. Without any, an endpoint waits for its trial, or all tools are as they were pinned.
@@ -63,12 +68,28 @@ impl Finding {
     }
 }
 
+/// Shedding relieves the pressure within seconds, so it counts for a while, though not for so long that one peak is sent.
+fn memory(node: u64) -> Option<Finding> {
+    const COUNTS_FOR: Duration = Duration::from_secs(20);
+    static LAST_SEEN: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last_seen = LAST_SEEN.lock();
+    *last_seen = Pressure::RefuseLarge.is_reached().then(Instant::now).or(*last_seen);
+    last_seen.filter(|at| at.elapsed() < COUNTS_FOR)?;
+    let (id, items) = (format!("{node:016x}"), vec!["It refuses large requests.".to_owned()]);
+    Some(Finding {
+        items,
+        is_critical: true,
+        ..Finding::new(Type::NodeUnhealthy, format!("node/{id}/memory"), "", &id)
+    })
+}
+
 /// Answers another node's question; `None` if it is about something else.
 pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>, question: &[u8]) -> Option<Vec<u8>> {
     if question != QUESTION {
         return None;
     }
     let mut findings: Vec<_> = source.map(Source::warnings).unwrap_or_default().into_iter().map(export).collect();
+    findings.extend(memory(node));
     let (routes, mut seen) = (views.routes.load_full(), HashSet::new());
     for route in routes.all().filter(|route| seen.insert(route.uid.clone())) {
         findings.extend(providers(route).into_iter().chain(endpoints(route)));

@@ -15,6 +15,7 @@ use octelium_api::{
     },
 };
 use octelium_consensus::{State, Write};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::Origin;
 use octelium_tokens::browser::derive;
 use prost::Message;
@@ -358,4 +359,8 @@ impl Control {
         }
         Ok(with_url(&self.inner, request.settle().await?))
     }
+}
+
+pub(crate) fn occupancy(state: &State) -> Occupancy {
+    Occupancy::new("approval_bytes", WhenFull::Refuse, record::bytes(state, record::PREFIX), ALL_BYTES_MAX)
 }

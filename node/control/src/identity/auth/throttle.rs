@@ -4,6 +4,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use moka::{policy::EvictionPolicy, sync::Cache};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -120,6 +121,15 @@ impl Throttle {
         if let Ok(_permit) = self.paused.try_acquire() {
             tokio::time::sleep(PAUSE).await;
         }
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new(
+            "failed_login_sources",
+            WhenFull::Evict,
+            self.failing.entry_count() as usize,
+            SOURCES_MAX as usize,
+        )
     }
 }
 

@@ -7,6 +7,7 @@ use std::{collections::HashMap, time::Duration};
 use octelium_actors::sessions::SessionEntry;
 use octelium_api::{control::DeviceLogin, core::session::status::Type};
 use octelium_consensus::{State, Write, state::keyspace};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_login::codes::normalized;
 use octelium_tokens::{
     browser::{derive, random},
@@ -265,4 +266,11 @@ impl Polls {
         }
         polls.insert(name.to_owned(), Instant::now()).is_some_and(|before| before.elapsed() < POLL_AFTER)
     }
+}
+
+pub(crate) fn occupancy(inner: &Inner) -> Occupancy {
+    let (state, now) = (inner.store.state(), inner.store.now().unix());
+    let requests = state.key_names(PREFIX).filter_map(|name| read(inner, &state, name));
+    let open = requests.filter(|request| now < request.expires_unix);
+    Occupancy::new("device_codes", WhenFull::Refuse, open.count(), OPEN_MAX)
 }

@@ -103,7 +103,9 @@ fn flapping_is_damped() {
     assert_eq!(all, ["tool.changed 1"]);
     assert_eq!(bench.rounds(12, 60, &[]), ["tool.changed.resolved 1"]);
 
-    let lost = [event(Type::NodeLost, "node/1")];
+    let away = |severity: Severity| [Event { severity: severity.into(), ..event(Type::NodeLost, "node/1") }];
+    assert_eq!(bench.rounds(6, 60, &away(Severity::Warning)), NOTHING, "it was stopped on purpose");
+    let lost = away(Severity::Critical);
     assert_eq!([bench.rounds(3, 2, &lost), bench.minute(&[])].concat(), NOTHING, "a restart is no news");
     assert_eq!(bench.rounds(3, 60, &lost), ["node.lost 1"]);
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 
 /// JSON lines. A position counts the bytes that were ever added.
@@ -106,6 +107,16 @@ impl Ring {
         let start = whole.max(all.end.saturating_sub(bytes as u64));
         drop(all);
         self.read(start, bytes)
+    }
+
+    /// How full it is.
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::new(
+            "recent_record_bytes",
+            WhenFull::Evict,
+            self.lines.lock().bytes as usize,
+            self.bytes_max as usize,
+        )
     }
 }
 

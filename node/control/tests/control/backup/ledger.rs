@@ -3,7 +3,7 @@
 use std::{iter, time::Duration};
 
 use octelium_actors::{
-    budgets::{Budget, Claim, Every, Period, Unit},
+    budgets::{Budget, Claim, Every, OnUnavailable, Period, Unit},
     rate_limiter::Owner,
     usage::Names,
 };
@@ -50,7 +50,7 @@ async fn spend(cluster: &Cluster, tokens: u64) -> bool {
         period: Period::Calendar { every: Every::Month, zone: jiff::tz::TimeZone::UTC },
         is_local: false,
         is_ceiling: false,
-        allows_unavailable: false,
+        on_unavailable: OnUnavailable::Deny,
         warn_at: Box::default(),
     };
     let (state, service_name) = (cluster.replica.state(), "ai.default");

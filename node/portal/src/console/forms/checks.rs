@@ -144,13 +144,14 @@ pub async fn notifier(console: &Console) -> Outcome {
 /// Sends a test, and returns the panel with its result.
 pub(super) async fn notifier_test(console: &Console, name: &str) -> Result<Html, Failure> {
     console.once().await?;
-    let CheckNotifierResponse { problem, .. } =
+    let CheckNotifierResponse { problem, warning, .. } =
         console.call(CHECK_NOTIFIER, CheckNotifierRequest { name: name.to_owned() }).await?;
     let (tone, label, detail) = match problem.as_str() {
         "" => ("good", "Delivered", "the receiver has accepted the message"),
         problem => ("bad", "Failed", problem),
     };
-    let findings = vec![Finding { tone, label, subject: name.to_owned(), details: vec![text::sentence(detail)] }];
+    let details = [detail, &warning].into_iter().filter(|it| !it.is_empty()).map(text::sentence).collect();
+    let findings = vec![Finding { tone, label, subject: name.to_owned(), details }];
     Ok(Html::of(&Panel { findings, ..test_of(console, name) }))
 }
 

@@ -52,6 +52,7 @@ impl InFlight {
             // Only the request itself knows whether it is an upload.
             slot.schedule();
         });
+        tokio::task::yield_now().await;
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut ticks, mut overdue, mut interrupted) = (0_u8, 0, 0);

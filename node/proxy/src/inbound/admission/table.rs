@@ -5,6 +5,8 @@
 
 use std::{cmp::Reverse, collections::HashMap, net::IpAddr, sync::Arc};
 
+use octelium_http::occupancy::{Occupancy, WhenFull};
+
 use super::{
     AddressUsage, AdmissionError, AdmissionLimits,
     eviction::{Activity, Ring},
@@ -204,5 +206,27 @@ impl Table {
         if let Some(Place::Spare(stage)) = place {
             self.spare[stage as usize].push(Spare { id, holder: share::key(entry.address), is_admin: false });
         }
+    }
+
+    pub fn occupancy(&self) -> [Occupancy; 4] {
+        let limits = &self.limits;
+        let most = |count: fn(&AddressEntry) -> usize| self.by_address.values().map(count).max().unwrap_or(0);
+        let spare = self.spare.iter().map(Vec::len).max().unwrap_or(0);
+        [
+            Occupancy::new("connections", WhenFull::Refuse, self.regular.connections.len(), limits.connections_max),
+            Occupancy::new(
+                "address_connections",
+                WhenFull::Refuse,
+                most(|of| of.regular.connections.len()),
+                limits.connections_per_address_max,
+            ),
+            Occupancy::new(
+                "address_requests",
+                WhenFull::Refuse,
+                most(|of| of.usage.requests.used()),
+                limits.requests_per_address_max,
+            ),
+            Occupancy::new("spare_connections", WhenFull::Refuse, spare, limits.spare_connections_max / 2),
+        ]
     }
 }

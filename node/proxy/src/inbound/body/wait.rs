@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use octelium_http::{
+    memory::{Pressure, SMALL_BYTES_MAX},
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_plugins::{BufferError, Reservation};
 use tokio::time::{Instant, sleep};
 
-use super::Reserver;
+use super::{Reserver, SMALL_RESERVATION_BYTES};
 use crate::{
     exchange::Request,
     share::{Holding, Owner, Pool},
@@ -47,7 +51,8 @@ async fn wait(reservation: &mut dyn Reservation, owner: Owner, bytes: usize) -> 
     if bytes > reservation.bytes_max() || !WAITING.grow(&mut place.1, owner, 1, WAITING_MAX) {
         return false;
     }
-    while Instant::now() < deadline {
+    let is_shed = || bytes > SMALL_RESERVATION_BYTES && Pressure::RefuseLarge.is_reached();
+    while Instant::now() < deadline && !is_shed() {
         sleep(RETRY_EVERY).await;
         if reservation.resize(bytes) {
             return true;
@@ -75,6 +80,9 @@ pub(super) async fn for_prompt(
             request.permit.as_ref().map(|permit| permit.leave_unread().ok_or(BufferError::Full)).transpose()?;
         // If the time runs out, the prompt alone may still fit.
         Box::pin(wait(&mut reservation, request.owner(), wanted)).await;
+        if declared.is_some_and(|length| length > SMALL_BYTES_MAX) && Pressure::RefuseLarge.is_reached() {
+            return Err(BufferError::Full);
+        }
     }
     // Prompts that arrive together must not fill the memory with parts. But a stranger's mere header takes no room from others.
     let ahead = declared.filter(|_| has_session).unwrap_or(0);
@@ -96,4 +104,8 @@ impl Reservation for AtLeast {
     fn bytes_min(&self) -> usize {
         self.1
     }
+}
+
+pub(super) fn occupancy() -> Occupancy {
+    Occupancy::new("buffer_waiters", WhenFull::Refuse, WAITING.used(), WAITING_MAX)
 }

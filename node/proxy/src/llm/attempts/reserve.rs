@@ -45,7 +45,9 @@ impl Attempts {
         }
         // This may change the candidates and their maxima.
         self.ready = None;
-        budgets::reserve(&self.proxy, &self.exchange, &self.route, &mut self.plan, admission, &self.call.meter.0).await
+        budgets::reserve(&self.proxy, &self.exchange, &self.route, &mut self.plan, admission, &self.call.meter.0)
+            .await
+            .inspect_err(|_| self.call.report.borrow_mut().is_refused_by_budget = true)
     }
 
     /// A ceiling relies on the context window, which a caller can enlarge with a header.
@@ -63,14 +65,15 @@ impl Attempts {
     pub(super) async fn await_journal(&self) -> Result<(), Rejection> {
         let budgets = self.plan.limits.iter().map(|(limit, _)| &limit.budget);
         let ceilings = budgets.filter(|budget| budget.is_ceiling && !budget.is_local);
-        let Some(strictest) = ceilings.min_by_key(|budget| budget.allows_unavailable) else { return Ok(()) };
-        if Box::pin(self.proxy.views.usage.journaled()).await || strictest.allows_unavailable {
+        let Some(strictest) = ceilings.min_by_key(|budget| budget.allows_unavailable()) else { return Ok(()) };
+        if Box::pin(self.proxy.views.usage.journaled()).await || strictest.allows_unavailable() {
             return Ok(());
         }
         let cause = format!(
             "the budget `{}` needs the node's journal, which can't be written; check its disk",
             strictest.plugin
         );
+        self.call.report.borrow_mut().is_refused_by_budget = true;
         Err(Rejection::new(Code::RateLimitUnavailable, cause))
     }
 }

@@ -15,6 +15,7 @@ use octelium_actors::{
     view::View,
 };
 use octelium_api::control::CallContent;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::{Instant, timeout};
@@ -176,6 +177,13 @@ impl Store {
             let routes = self.routes.load();
             state.sweep(Instant::now(), |service, name| records(&routes, service, name));
         }
+    }
+
+    pub fn occupancy(&self) -> [Occupancy; 2] {
+        [
+            Occupancy::new("recorded_content_bytes", WhenFull::Evict, self.state.lock().sizes.total(), self.bytes_max),
+            Occupancy::new("recording_content_bytes", WhenFull::Drop, self.reading.used(), self.bytes_max / 3),
+        ]
     }
 }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::join_all, stream};
 use octelium_consensus::{Member, Replica, transport::CONVERSATIONS_BYTES_MAX};
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use prost::Message;
 use tokio::{
     runtime::Handle,
@@ -200,6 +201,11 @@ impl Conversations {
     fn spawn(&self, calls: &mut JoinSet<Option<Reply>>, peer: Member, request: Request) {
         let replica = self.replica.clone();
         calls.spawn_on(async move { call(&replica, &peer, &request).await }, &self.runtime);
+    }
+
+    pub fn occupancy(&self) -> [Occupancy; 2] {
+        let free = self.lookups.iter().map(Semaphore::available_permits).sum();
+        [self.store.occupancy(), Occupancy::from_free("conversation_lookups", WhenFull::Wait, free, LOOKUPS_MAX)]
     }
 }
 

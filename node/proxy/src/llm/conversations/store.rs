@@ -13,6 +13,7 @@ use std::{
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -163,6 +164,10 @@ impl Store {
                 keys.into_iter().for_each(|key| partition.remove(key));
             });
         }
+    }
+
+    pub fn occupancy(&self) -> Occupancy {
+        Occupancy::new("conversation_bytes", WhenFull::Evict, self.state.lock().sizes.total(), self.bytes_max)
     }
 }
 

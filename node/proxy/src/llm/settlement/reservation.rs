@@ -168,8 +168,9 @@ async fn book(proxy: &Proxy, pending: &Pending, held: &[(&Demand, Posting)]) -> 
         }
         let blocked = short(&*records.newest().await?);
         if Instant::now() >= deadline {
-            let refusal =
-                blocked.or(held.first()).map(|(demand, _)| demand.refusal(pending, Refused::Held { left: 0 }));
+            let refusal = blocked
+                .or(held.first())
+                .map(|(demand, _)| demand.refusal(pending, Refused::Held { left: 0, is_stranded: false }));
             return Err(refusal.unwrap_or_else(|| stored::Error::Contended.into()));
         }
         // After a failure, old charges only count for longer.
@@ -201,7 +202,9 @@ impl Demand {
             (posting.limit.saturating_sub(used), self.limit.budget.period.reset_after(pending.created_unix_nanos));
         match () {
             () if self.amount > left => Err(self.refusal(pending, Refused::Exceeded { retry_after, left })),
-            () if self.amount > left.saturating_sub(held) => Err(self.refusal(pending, Refused::Held { left })),
+            () if self.amount > left.saturating_sub(held) => {
+                Err(self.refusal(pending, Refused::Held { left, is_stranded: false }))
+            }
             () => Ok(()),
         }
     }
@@ -221,12 +224,13 @@ impl Demand {
             Refused::Held { .. } => {
                 (Code::BudgetHeld, format!("{start}, of which other batches or requests hold too much; wait"), None)
             }
-            Refused::Unavailable => {
+            Refused::Unavailable | Refused::PartSpent => {
                 return Rejection::new(Code::RateLimitUnavailable, format!("{start}, which can't be checked now"));
             }
         };
         let cause = if self.is_hidden { without_amounts(limit, code) } else { cause };
-        Rejection::new(code, cause).with_response(limit.refusal.clone(), pause)
+        Rejection::new(code, cause)
+            .with_response(limit.refusal.clone(), pause.filter(|_| self.amount <= limit.budget.limit))
     }
 }
 

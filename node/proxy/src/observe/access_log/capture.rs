@@ -8,7 +8,10 @@ use octelium_actors::router::{
     EffectiveConfig, UpstreamAuth,
     visibility::{Shown, Visibility},
 };
-use octelium_http::{Body, Headers, Response, normalized_name};
+use octelium_http::{
+    Body, Headers, Response, memory, normalized_name,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_telemetry::truncate;
 use serde_json::{Map, Value};
 
@@ -29,9 +32,8 @@ const HEADERS_BYTES: usize = 4 << 10;
 const SHORT_BYTES_MAX: usize = 128;
 /// A deeper `bodyMap` is left out. Each level is three messages in OTLP, and many parsers stop at 100.
 const DEPTH_MAX: usize = 20;
-/// All kept bodies of the process together. They have a budget of their own, so that no request fails for their sake.
-const KEPT_BYTES_MAX: usize = 32 << 20;
 
+/// All kept bodies of the process together. They have a budget of their own, so that no request fails for their sake.
 static KEPT_BYTES: Pool = Pool::new();
 
 /// What is kept of one exchange.
@@ -168,7 +170,8 @@ impl Prefix {
 
     fn add(&mut self, piece: &[u8], is_last: bool) {
         let wanted = piece.len().min(BODY_BYTES_MAX - self.bytes.len());
-        let fits = !self.is_cut && KEPT_BYTES.grow(&mut self.holding, self.owner, wanted, KEPT_BYTES_MAX);
+        let fits =
+            !self.is_cut && KEPT_BYTES.grow(&mut self.holding, self.owner, wanted, memory::RECORDED_BODIES.bytes());
         let taken = if fits { wanted } else { 0 };
         self.bytes.extend_from_slice(&piece[..taken]);
         self.is_cut |= taken < piece.len();
@@ -208,4 +211,13 @@ fn depth(value: &Value) -> usize {
         Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
         _ => 0,
     }
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    Occupancy::new(
+        "recorded_body_bytes",
+        WhenFull::Drop,
+        KEPT_BYTES.used(),
+        octelium_http::memory::RECORDED_BODIES.bytes(),
+    )
 }

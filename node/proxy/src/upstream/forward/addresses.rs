@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::tcp;
+use super::{buffers, tcp};
 
 /// The pause before each probe of an avoided address, and the probe's timeout.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ impl Addresses {
     /// Connects to the address whose turn it is, or else to the others in the system's order.
     pub async fn connect(&self, all: &[SocketAddr], turn: Option<usize>) -> io::Result<TcpStream> {
         if let [only] = all {
-            return TcpStream::connect(only).await;
+            return buffers::connect(*only).await;
         }
         let usable = self.usable(all);
         let first = turn.and_then(|turn| turn.checked_rem(usable.len())).map(|at| usable[at]);
@@ -41,7 +41,7 @@ impl Addresses {
         let attempt = |address: SocketAddr| async move {
             // An attempt that is overtaken or times out is dropped.
             let mut failure = AvoidOnDrop(self, Some((address, PROBE_EVERY)));
-            let stream = TcpStream::connect(address).await?;
+            let stream = buffers::connect(address).await?;
             failure.1 = None;
             Ok(stream)
         };

@@ -5,6 +5,7 @@ use std::{cell::RefCell, rc::Rc, sync::Arc};
 use octelium_actors::router::{Routes, Upstream};
 use octelium_api::{Object, core::secret::spec::data};
 use octelium_consensus::Stored;
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::BoundedMap;
 use rustls::{
     crypto::aws_lc_rs::sign,
@@ -81,6 +82,10 @@ impl ClientCertificates {
         });
         known.insert(upstream.pool_key.clone(), certificate.clone());
         Ok(certificate)
+    }
+
+    pub(crate) fn occupancy(&self) -> Occupancy {
+        Occupancy::new("client_certificates", WhenFull::Evict, self.0.borrow().count(), CERTIFICATES_MAX)
     }
 }
 

@@ -16,7 +16,10 @@ use octelium_actors::{
     router::{Routes, Scheme, Tls, Upstream},
     sessions::Listener,
 };
-use octelium_http::{Request, Timeouts};
+use octelium_http::{
+    Request, Timeouts,
+    occupancy::{Occupancy, WhenFull},
+};
 use octelium_http1::{Connect, Lane};
 use octelium_policy::BoundedMap;
 use octelium_tunnel::proxy::Proxy;
@@ -176,6 +179,13 @@ impl Dialer {
         let connector = TlsConnector::from(tls::client(settings, None).map_err(io::Error::other)?);
         known.insert(Tls::clone(settings), connector.clone());
         Ok(connector)
+    }
+
+    pub(crate) fn occupancy(&self) -> [Occupancy; 2] {
+        [
+            Occupancy::new("tls_configs", WhenFull::Evict, self.tls.borrow().count(), TLS_CONFIGS_MAX),
+            self.client_certificates.occupancy(),
+        ]
     }
 }
 

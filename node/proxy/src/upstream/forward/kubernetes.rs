@@ -34,6 +34,13 @@ impl Services {
         }
     }
 
+    /// The namespace, name and ports of each.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str, &[Port])> {
+        self.0
+            .iter()
+            .flat_map(|(namespace, all)| all.iter().map(move |(name, ports)| (&**namespace, &**name, &**ports)))
+    }
+
     fn get(&self, namespace: &str, name: &str) -> Option<&Arc<[Port]>> {
         self.0.get(namespace)?.get(name)
     }
@@ -44,8 +51,10 @@ type Known = View<Result<Services, String>>;
 
 /// A port of a Service.
 pub struct Port {
-    number: u16,
-    name: String,
+    /// Its number at the Service.
+    pub number: u16,
+    /// Empty if it has none.
+    pub name: String,
     pods: Arc<[Pod]>,
 }
 
@@ -57,6 +66,11 @@ impl Port {
             Pod { address, share: Share::new(&key, 1), key }
         };
         Self { number, name, pods: addresses.into_iter().map(pod).collect() }
+    }
+
+    /// Those of [`Self::new`].
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.pods.iter().map(|pod| pod.address)
     }
 }
 

@@ -14,7 +14,10 @@ use octelium_actors::router::{
     balancing::{Endpoint, Fault, Table, now},
     health_check::{HealthCheck, Probe},
 };
-use octelium_http::Request;
+use octelium_http::{
+    Request,
+    occupancy::{Occupancy, WhenFull},
+};
 use tokio::{
     sync::Semaphore,
     task::{AbortHandle, JoinSet},
@@ -37,6 +40,8 @@ const RUNNING_MIN: Duration = Duration::from_millis(100);
 const OWNER_ENDPOINTS_MAX: usize = 4096;
 /// So much of a body is read, to keep the connection.
 const BODY_BYTES_MAX: usize = 16 << 10;
+
+thread_local!(static RUNNING: Rc<Semaphore> = Rc::new(Semaphore::new(RUNNING_MAX)));
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// All that the checks of one endpoint need.
@@ -74,7 +79,7 @@ pub async fn run(proxy: Rc<Proxy>) {
         routes: Vec::new(),
         targets: HashMap::new(),
         tasks: JoinSet::new(),
-        running: Rc::new(Semaphore::new(RUNNING_MAX)),
+        running: RUNNING.with(Rc::clone),
         running_by_owner: HashMap::new(),
     };
     let mut due = Instant::now();
@@ -232,4 +237,9 @@ impl Target {
             }
         }
     }
+}
+
+pub(crate) fn occupancy() -> Occupancy {
+    RUNNING
+        .with(|running| Occupancy::from_free("health_checks", WhenFull::Wait, running.available_permits(), RUNNING_MAX))
 }

@@ -13,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout_at};
 
@@ -231,6 +232,15 @@ impl Resolver {
         if let Some((_, told)) = name.lookup.take() {
             told.send_replace(Some(outcome));
         }
+    }
+
+    pub(crate) fn occupancy(&self) -> [Occupancy; 3] {
+        let table = self.table.lock();
+        [
+            Occupancy::new("dns_lookups", WhenFull::Wait, table.running.len(), LOOKUPS_MAX),
+            Occupancy::new("dns_queue", WhenFull::Refuse, table.waiting.len(), WAITING_MAX),
+            Occupancy::new("dns_names", WhenFull::Evict, table.names.len(), NAMES_MAX),
+        ]
     }
 }
 

@@ -22,7 +22,7 @@ const KEEPALIVE_PROBES: u32 = 3;
 /// # Errors
 /// As those of [`first`].
 pub async fn connect(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream> {
-    first(addresses, TcpStream::connect).await
+    first(addresses, super::buffers::connect).await
 }
 
 /// Runs `attempt` with these addresses and returns the first success. The next address is tried when one fails or is

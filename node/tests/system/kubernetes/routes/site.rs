@@ -37,11 +37,15 @@ impl Site {
 
     async fn start_in(release: Release, flags: &[&str], directory: TempDir, backend: Upstream) -> Self {
         rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+        let node = Self::run(&release, flags, &directory, &backend).await;
+        Self { api: node.api().await, release, backend, node, directory }
+    }
+
+    async fn run(release: &Release, flags: &[&str], directory: &TempDir, backend: &Upstream) -> Process {
         let (kubeconfig, resolve) =
             (release.kubeconfig.to_str().unwrap(), format!("{BACKEND}:8080={}", backend.address));
         let own = ["--kubernetes-release", &release.name, "--kubeconfig", kubeconfig, "--resolve", &resolve];
-        let node = Process::start(directory.path(), &[&own, flags].concat(), &[]).await.unwrap();
-        Self { api: node.api().await, release, backend, node, directory }
+        Process::start(directory.path(), &[&own, flags].concat(), &[]).await.unwrap()
     }
 
     /// Kills the node and starts it again. Like any new leader, it knows only what is stored.
@@ -49,6 +53,14 @@ impl Site {
         self.node.kill().await;
         meanwhile().await;
         Self::start_in(self.release, flags, self.directory, self.backend).await
+    }
+
+    /// The same without a log-in, so `api` is of no use afterwards.
+    pub async fn restart_without_quorum(self, flags: &[&str], meanwhile: impl AsyncFnOnce()) -> Self {
+        self.node.kill().await;
+        meanwhile().await;
+        let node = Self::run(&self.release, flags, &self.directory, &self.backend).await;
+        Self { node, ..self }
     }
 
     pub fn log(&self) -> String {

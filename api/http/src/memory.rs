@@ -1,0 +1,117 @@
+//! The memory budget of the process: how its limit is divided among the pools, and how near it is to that limit
+//! (`docs/src/overload.md`). The node measures and writes, and all that holds messages reads.
+
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed};
+
+/// A body of up to this size passes under any pressure.
+pub const SMALL_BYTES_MAX: usize = 256 << 10;
+
+static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
+static WORKERS: AtomicUsize = AtomicUsize::new(1);
+static PRESSURE: AtomicU8 = AtomicU8::new(Pressure::None as u8);
+
+/// Sets what the pools divide. It must be called before they are made.
+pub fn set_limit(bytes: usize, workers: usize) {
+    LIMIT_BYTES.store(bytes, Relaxed);
+    WORKERS.store(workers.max(1), Relaxed);
+}
+
+/// What a node sheds. Each step includes those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pressure {
+    /// Nothing.
+    None,
+    /// Caches give memory back, and windows don't grow.
+    ShrinkCaches,
+    /// Large requests and downloads aren't begun.
+    RefuseLarge,
+    /// Large transfers that have begun are ended when they need more memory, or wait for their caller.
+    EndLarge,
+}
+
+impl Pressure {
+    /// In ascending order.
+    pub const ALL: [Self; 4] = [Self::None, Self::ShrinkCaches, Self::RefuseLarge, Self::EndLarge];
+
+    /// That of the process.
+    pub fn current() -> Self {
+        Self::ALL[usize::from(PRESSURE.load(Relaxed))]
+    }
+
+    /// Whether the process is at this step or beyond it.
+    #[inline(always)]
+    pub fn is_reached(self) -> bool {
+        PRESSURE.load(Relaxed) >= self as u8
+    }
+
+    /// Makes it that of the process, and returns the one before.
+    pub fn publish(self) -> Self {
+        Self::ALL[usize::from(PRESSURE.swap(self as u8, Relaxed))]
+    }
+}
+
+/// A pool's part of the limit. Where the pool has a setting, this is its default.
+#[derive(Debug, Clone, Copy)]
+pub struct Part {
+    divisor: usize,
+    bytes_max: usize,
+}
+
+/// `bufferedBytesMax` under this limit. The rest of the program needs a larger part of a small memory.
+pub fn for_bodies(limit: usize) -> usize {
+    if limit < 1 << 30 { limit / 4 } else { limit / 3 }
+}
+
+/// The calls of scripts, on all workers together.
+pub const SCRIPTS: Part = Part { divisor: 8, bytes_max: usize::MAX };
+/// `tunnelBufferBytesMax`.
+pub const TUNNELS: Part = Part { divisor: 8, bytes_max: 1 << 30 };
+/// `cacheBytesMax`. Responses in transit take up to half as much again.
+pub const CACHE: Part = Part { divisor: 16, bytes_max: 128 << 20 };
+/// `conversationBytesMax`.
+pub const CONVERSATIONS: Part = Part { divisor: 16, bytes_max: 256 << 20 };
+/// What is remembered of MCP servers.
+pub const MCP: Part = Part { divisor: 16, bytes_max: 148 << 20 };
+/// `recordedContentBytesMax`.
+pub const RECORDED_CONTENT: Part = Part { divisor: 32, bytes_max: 64 << 20 };
+/// What HTTP/2 windows grow by.
+pub const WINDOWS: Part = Part { divisor: 32, bytes_max: 128 << 20 };
+/// Bodies for access records.
+pub const RECORDED_BODIES: Part = Part { divisor: 64, bytes_max: 32 << 20 };
+/// Verified JWTs, on all workers together.
+pub const JWTS: Part = Part { divisor: 64, bytes_max: usize::MAX };
+
+impl Part {
+    /// Its size in this process.
+    #[inline]
+    pub fn bytes(self) -> usize {
+        self.of(LIMIT_BYTES.load(Relaxed))
+    }
+
+    /// The same, divided equally among the workers.
+    #[inline]
+    pub fn bytes_per_worker(self) -> usize {
+        self.bytes() / WORKERS.load(Relaxed)
+    }
+
+    #[inline]
+    fn of(self, limit: usize) -> usize {
+        (limit / self.divisor).min(self.bytes_max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_pools_fit_the_limit_together() {
+        /// The queues of records and spans, and the heap of an idle node.
+        const FIXED_BYTES: usize = (68 + 24) << 20;
+        let all = [SCRIPTS, TUNNELS, CACHE, CONVERSATIONS, MCP, RECORDED_CONTENT, WINDOWS, RECORDED_BODIES, JWTS];
+        for limit in [512 << 20, 1 << 30, 3 << 30] {
+            let pools = all.iter().map(|part| part.of(limit)).sum::<usize>() + CACHE.of(limit) / 2 + for_bodies(limit);
+            assert!(pools + FIXED_BYTES <= limit, "{pools} of {limit}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+"""Tests the alert rules with promtool, as a file and as the chart renders them."""
+
+import json
+import re
+import tempfile
+import textwrap
+from pathlib import Path
+
+from ..common import CHART, REPOSITORY, expect, run
+from .alert_cases import CASES, PLANNED_WORK, Series
+from .rendering import NO_CRDS, template
+
+RULES = CHART / "files/alerts.yaml"
+PROMTOOL = REPOSITORY / "target/tools/telemetry/prometheus/usr/bin/promtool"
+OWN = 'namespace="octelium", job="gateway-nodes"'
+
+
+def unit_test(name: str, series: Series, target: str, firing: list[str]) -> dict:
+    """A test that exactly these alerts fire at some time within 70 minutes."""
+
+    def scraped(selector: str) -> str:
+        metric, _, labels = selector.rstrip("}").partition("{")
+        return f'{metric}{{instance="node", {target}, {labels}}}'
+
+    query = {
+        "expr": 'max by (alertname) (max_over_time(ALERTS{alertstate="firing"}[2h]))',
+        "eval_time": "70m",
+        "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in firing],
+    }
+    inputs = [{"series": scraped(selector), "values": values} for selector, values in series.items()]
+    return {"name": name, "interval": "1m", "input_series": inputs, "promql_expr_test": [query]}
+
+
+def promtool(rules: str, tests: list[dict]) -> None:
+    expect(PROMTOOL.exists(), "promtool is missing: run .ci/tools/prometheus")
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        (directory / "rules.yaml").write_text(rules)
+        (directory / "tests.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "tests": tests}))
+        run(PROMTOOL, "test", "rules", directory / "tests.yaml")
+
+
+def each_alert_fires_for_its_cause_and_none_for_planned_work() -> None:
+    untested = set(re.findall(r"- alert: (\w+)", RULES.read_text())) ^ CASES.keys()
+    expect(not untested, f"these alerts lack a rule or a case: {untested}")
+    tests = [unit_test(name, series, OWN, []) for name, series in PLANNED_WORK.items()]
+    for alert, case in CASES.items():
+        tests += [unit_test(f"{alert} fires", case.firing, OWN, [alert]), unit_test(f"{alert} is quiet", case.quiet, OWN, [])]
+    promtool(RULES.read_text(), tests)
+
+
+def a_release_alerts_only_on_its_own_nodes() -> None:
+    expect("PrometheusRule" not in template(NO_CRDS), "the chart needs the Prometheus Operator by default")
+    faults = {selector: values for case in CASES.values() for selector, values in case.firing.items()}
+    for selector, own, other in [("", OWN, OWN.replace('"octelium"', '"other"')), ('job="a"', 'job="a"', OWN)]:
+        values = json.dumps({"enabled": True, "selector": selector})
+        text = template(NO_CRDS, f"--set-json=prometheusRule={values}", "--show-only=templates/prometheusrule.yaml")
+        rules = textwrap.dedent(text.partition("\nspec:\n")[2])
+        promtool(rules, [unit_test("own nodes", faults, own, list(CASES)), unit_test("other nodes", faults, other, [])])
+
+
+CHECKS = [each_alert_fires_for_its_cause_and_none_for_planned_work, a_release_alerts_only_on_its_own_nodes]

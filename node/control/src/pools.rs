@@ -1,0 +1,35 @@
+//! Reads the pools of the control plane for the metrics.
+
+use octelium_http::occupancy::{Occupancy, WhenFull};
+use tokio::sync::Semaphore;
+
+use crate::{
+    Control,
+    explain::why,
+    identity::{approvals, login},
+    notify,
+};
+
+pub const LISTINGS_MAX: usize = 2;
+pub const USAGE_REPORTS_MAX: usize = 2;
+
+impl Control {
+    /// How full its pools are.
+    pub fn occupancy(&self) -> Vec<Occupancy> {
+        let inner = &self.inner;
+        let turns = |name, turns: &Semaphore, limit| {
+            Occupancy::from_free(name, WhenFull::Wait, turns.available_permits(), limit)
+        };
+        let mut all = vec![
+            turns("listings", &inner.listings, LISTINGS_MAX),
+            turns("usage_reports", &inner.usage_reports, USAGE_REPORTS_MAX),
+            turns("explanations", &inner.explanations, why::TURNS),
+            inner.pages.occupancy(),
+            inner.throttle.occupancy(),
+            approvals::occupancy(&inner.store.state()),
+            login::occupancy(inner),
+        ];
+        all.extend(notify::occupancy(inner));
+        all
+    }
+}

@@ -1,0 +1,78 @@
+//! Refuses what is large while the node is short of memory. The gateway's own endpoints don't pass here.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use http::Method;
+use octelium_http::{
+    BodyError, Response, Transform,
+    memory::{Pressure, SMALL_BYTES_MAX},
+};
+
+use crate::{
+    exchange::Request,
+    respond::{Code, Rejection},
+};
+
+/// What a response of unknown length has sent before it counts as large. It is below HTTP/2's first window, at which a caller
+/// that reads nothing holds it up.
+const UNDECLARED_BYTES_MAX: u64 = 32 << 10;
+
+static COUNT: AtomicU64 = AtomicU64::new(0);
+
+/// The requests that were refused or ended here.
+pub fn count() -> u64 {
+    COUNT.load(Relaxed)
+}
+
+fn is_large(bytes: u64) -> bool {
+    bytes > SMALL_BYTES_MAX as u64
+}
+
+fn refusal(what: &str) -> Rejection {
+    COUNT.fetch_add(1, Relaxed);
+    Rejection::new(Code::Overloaded, format!("the node is short of memory (memoryBytesMax), and {what}"))
+}
+
+/// Refuses a large request before its body is read. One of unknown length fails once it proves large.
+#[cold]
+pub(crate) fn request(request: &mut Request) -> Result<(), Rejection> {
+    match request.body.length() {
+        Some(length) if is_large(length) => return Err(refusal("the request is large")),
+        // The length of a stream of messages says nothing about the memory that it needs.
+        None if !request.wants_websocket && request.protocol.grpc().is_none() => {
+            request.body = std::mem::take(&mut request.body).transform(Counted(0));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Refuses a large download. Other methods have had their effect, which a retry would repeat.
+#[cold]
+pub(crate) fn download(request: &Request, response: &Response) -> Option<Rejection> {
+    let is_download = request.route.is_some() && request.method == Method::GET;
+    (is_download && response.body.length().is_some_and(is_large)).then(|| refusal("the response is large"))
+}
+
+/// Ends a large response that waits for its caller, after `sent` bytes and with `left` to go.
+#[cold]
+pub(crate) fn slow_reader(request: &Request, sent: u64, left: Option<u64>) -> Option<Rejection> {
+    let has_much_left = left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
+    (request.route.is_some() && has_much_left).then(|| refusal("the caller reads a large response too slowly"))
+}
+
+struct Counted(u64);
+
+impl Transform for Counted {
+    const IS_TRANSPARENT: bool = true;
+
+    fn piece(&mut self, piece: Bytes, _: bool) -> Result<Bytes, BodyError> {
+        self.0 += piece.len() as u64;
+        if is_large(self.0) && Pressure::RefuseLarge.is_reached() {
+            COUNT.fetch_add(1, Relaxed);
+            return Err(BodyError::Plugin(Code::Overloaded, "the node is short of memory (memoryBytesMax)"));
+        }
+        Ok(piece)
+    }
+}

@@ -1,0 +1,144 @@
+//! A node under a limit of memory that the kernel enforces.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    process::Command,
+    task::JoinSet,
+};
+
+use crate::{
+    fixtures::{
+        cache::stats,
+        memory::{Stage, chat},
+    },
+    support::{
+        http::{get, post},
+        process::command,
+        skip::skip_without_data,
+        until,
+    },
+};
+
+const LIMIT_BYTES: usize = 512 << 20;
+const LOAD_FOR: Duration = Duration::from_secs(20);
+
+/// A control group below that of this process, which is removed when it is dropped.
+struct Group(PathBuf);
+
+impl Group {
+    fn new() -> Option<Self> {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let own = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1));
+        let (parent, limit, swap) = match own(":memory:/") {
+            Some(path) => (Path::new("/sys/fs/cgroup/memory").join(path), "memory.limit_in_bytes", "memory.swappiness"),
+            None => (Path::new("/sys/fs/cgroup").join(own("0::/")?), "memory.max", "memory.swap.max"),
+        };
+        let path = parent.join(format!("octelium-test-{}", std::process::id()));
+        fs::create_dir(&path).ok()?;
+        let group = Self(path);
+        fs::write(group.0.join(limit), LIMIT_BYTES.to_string()).ok()?;
+        fs::write(group.0.join(swap), "0").ok();
+        Some(group)
+    }
+
+    /// Runs the node inside it.
+    fn command(&self) -> Command {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.0.join("cgroup.procs"));
+        shell.arg(command(&[]).as_std().get_program()).env_clear().env("NO_COLOR", "1").kill_on_drop(true);
+        shell
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        // A node that was killed takes a moment to leave it.
+        let start = Instant::now();
+        while fs::remove_dir(&self.0).is_err() && start.elapsed() < crate::support::PATIENCE {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// Sends a request until it is admitted, and then reads nothing more.
+async fn insist(node: SocketAddr, request: Arc<[u8]>, refused: Arc<AtomicUsize>) {
+    loop {
+        let (mut reader, mut writer) = TcpStream::connect(node).await.unwrap().into_split();
+        let sending = async {
+            writer.write_all(&request).await.ok();
+            std::future::pending().await
+        };
+        let mut status = [0; 12];
+        tokio::select! {
+            () = sending => {}
+            _ = reader.read_exact(&mut status) => {}
+        }
+        match &status[9..] {
+            b"200" => std::future::pending().await,
+            b"503" => _ = refused.fetch_add(1, Relaxed),
+            other => assert_eq!(other, [0; 3], "{}", String::from_utf8_lossy(&request[..50])),
+        }
+        drop((reader, writer));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
+    let Some(group) = Group::new() else { return skip_without_data("it can't make a control group for memory") };
+    let stage = Stage::start(group.command(), &["--workers", "4"], true).await;
+    assert_eq!(stage.gauge("limit_bytes").await, LIMIT_BYTES);
+    stage.fill_cache(40).await;
+    assert!(stats(&stage.api).await.entries >= 30);
+
+    let kinds = [
+        (chat(8 << 20), 60),
+        (post("lua", "/sink", "8192"), 60),
+        (post("plain", "/stall", vec![0; 32 << 20]), 100),
+        (get("plain", "/1000000000"), 500),
+        (get("plain", "/endless"), 500),
+    ]
+    .map(|(call, count)| (Arc::<[u8]>::from(call.token(&stage.token).bytes()), count, Arc::<AtomicUsize>::default()));
+    let mut callers = JoinSet::new();
+    let (start, mut peak, mut slowest) = (Instant::now(), 0, Duration::ZERO);
+    // The second half finds the node full.
+    for half in [LOAD_FOR / 2, LOAD_FOR] {
+        for (request, count, refused) in &kinds {
+            for _ in 0..count / 2 {
+                callers.spawn(insist(stage.node.http, request.clone(), refused.clone()));
+            }
+        }
+        while start.elapsed() < half {
+            let asked = Instant::now();
+            stage.assert_small_requests_pass().await;
+            slowest = slowest.max(asked.elapsed());
+            peak = peak.max(stage.gauge("used_bytes").await);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    let refused = kinds.each_ref().map(|(.., refused)| refused.load(Relaxed));
+    let errors = fs::read_to_string(stage.directory.path().join("errors")).unwrap();
+    println!("peak {} MiB, refused {refused:?}, six small calls within {slowest:?}\n{errors}", peak >> 20);
+    assert!(callers.try_join_next().is_none(), "a caller got something else than a refusal");
+    assert!(refused[..2].iter().all(|count| *count > 0) && errors.contains("refuses large requests"));
+    // Version 1 wouldn't kill for what is in sockets.
+    assert!(peak < LIMIT_BYTES);
+    assert!(stats(&stage.api).await.entries < 16);
+
+    callers.shutdown().await;
+    until("the memory's return", async || (stage.gauge("used_bytes").await < LIMIT_BYTES / 2).then_some(())).await;
+    until("a large prompt", async || (stage.call(chat(1 << 20)).await.status == 200).then_some(())).await;
+    assert_eq!(stage.call(get("plain", "/33554432")).await.body.len(), 32 << 20);
+}
