@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use octelium_api::{Object, config, llm};
+use octelium_api::{Object, llm};
 
 use super::PART_ABOVE;
 
 pub(super) fn smallest(object: &Object) -> Option<u32> {
     let Object::Service(service) = object else { return None };
-    let blocks = config::all(service.spec.as_ref()?).filter_map(|(_, config)| llm::block(config));
-    let limits = blocks.flat_map(|block| {
+    let limits = llm::written_blocks(service.spec.as_ref()?).flat_map(|(_, block)| {
         let of_targets = block.models.iter().flat_map(|model| &model.targets).map(|target| target.max_concurrent);
         of_targets.chain(block.callers.as_ref().map(|callers| callers.max_concurrent))
     });

@@ -9,6 +9,7 @@ use crate::{
     support::{
         http::{Connection, get},
         llm::{Gateway, ask::chat, exchange::Exchange, model},
+        manifest::resource,
         until,
     },
 };
@@ -90,7 +91,9 @@ async fn a_stopped_node_frees_its_part_and_a_survivor_keeps_its_own_through_rest
 #[tokio::test]
 async fn both_sides_of_a_partition_stay_within_the_limit() {
     let gateway = three_for_an_hour().await;
-    let small = gateway.service("small", json!({ "callers": { "maxConcurrent": 2 } }));
+    let providers = [json!({ "name": "gpus", "type": "VLLM", "url": "http://127.0.0.1:9/v1" })];
+    let short_form = json!({ "llm": { "providers": providers, "callers": { "maxConcurrent": 2 } } });
+    let small = resource("Service", "small", json!({ "mode": "LLM", "config": short_form }));
     let warnings = gateway.api.apply(&[small]).await.results[0].warnings.join("\n");
     assert!(warnings.contains("2 can't be divided among 3 nodes"), "{warnings}");
     let _majority = hold(&gateway, 0, 6).await;
