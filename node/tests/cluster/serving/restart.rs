@@ -43,8 +43,7 @@ async fn assert_refused(data_dir: &Path, code: i32, reason: &str) {
 
 #[tokio::test]
 async fn twenty_restarts_under_load_refuse_no_connection_and_lose_no_request() {
-    let settings = ["--metrics-listen", "127.0.0.1:0", "--drain-timeout", "1h"];
-    let (gateway, upstream) = (Gateway::with(&settings, &[]).await, Upstream::ok().await);
+    let (gateway, upstream) = (Gateway::with(&["--drain-timeout", "1h"], &[]).await, Upstream::ok().await);
     gateway.apply(&[service("web", &upstream.url(), json!({}))]).await;
     let (node, call) = (gateway.nodes[0].process(), post("web", "/", "once").token(&gateway.ann));
     let (mut idle, silent) = (Connection::plain(node.http).await, Connection::plain(node.https).await);
