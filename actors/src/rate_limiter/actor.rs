@@ -272,6 +272,10 @@ impl OwnState {
             self.args.counters.sweep(now);
             self.swept_at = now;
         }
+        // Requests would only pile up, and get leases that have expired when they arrive.
+        if self.args.counters.is_cut_off() {
+            self.not_before = now + nanos(AGAIN_AFTER);
+        }
         if now < self.not_before {
             return;
         }

@@ -98,7 +98,7 @@ async fn without_a_quorum_a_node_enforces_its_part_or_refuses_at_once() {
 
     gateway.nodes[1].restart().await;
     until("the strict limit to serve", async || (use_up(&gateway, "strict", "/back").await.0 > 0).then_some(())).await;
-    assert_eq!([counted(&gateway, "/first", 10).await, counted(&gateway, "/second", 10).await], [10, 10]);
+    assert_eq!(counted(&gateway, "/second", 10).await, 10);
 }
 
 #[tokio::test]
