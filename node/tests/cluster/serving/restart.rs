@@ -43,7 +43,8 @@ async fn assert_refused(data_dir: &Path, code: i32, reason: &str) {
 
 #[tokio::test]
 async fn twenty_restarts_under_load_refuse_no_connection_and_lose_no_request() {
-    let (gateway, upstream) = (Gateway::with(&["--drain-timeout", "1h"], &[]).await, Upstream::ok().await);
+    let (gateway, upstream) =
+        (Gateway::with(&["--drain-timeout", "1h", "--handshake-timeout", "5m"], &[]).await, Upstream::ok().await);
     gateway.apply(&[service("web", &upstream.url(), json!({}))]).await;
     let (node, call) = (gateway.nodes[0].process(), post("web", "/", "once").token(&gateway.ann));
     let (mut idle, silent) = (Connection::plain(node.http).await, Connection::plain(node.https).await);
@@ -83,7 +84,8 @@ async fn twenty_restarts_under_load_refuse_no_connection_and_lose_no_request() {
         is_done.set(true);
     });
     assert_eq!(upstream.seen().len(), sent.get());
-    assert_eq!(gateway.nodes[0].read("errors").matches(" ready ").count(), 22);
+    until("all starts", async || (gateway.nodes[0].read("errors").matches(" ready ").count() == 22).then_some(()))
+        .await;
 }
 
 #[tokio::test]
