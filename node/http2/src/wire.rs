@@ -15,6 +15,8 @@ use tokio::task::coop;
 use crate::connection::{SEND_BUDGET_BYTES, Shared};
 use crate::error::{Aborted, ConnectionError};
 
+/// The longest write timeout while the node ends large transfers.
+const SHEDDING_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What one turn reads before other connections are served.
 const TURN_BYTES_MAX: usize = 128 << 10;
 /// Nothing is read while the outbox holds this much: what a peer sends may have to be answered.
@@ -113,7 +115,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
             cx.waker().wake_by_ref();
         }
         if written.is_pending() {
-            ready!(self.write_timer.poll_after(self.write_timeout, cx));
+            let most = if connection.is_shedding() { SHEDDING_WRITE_TIMEOUT } else { Duration::MAX };
+            ready!(self.write_timer.poll_after(self.write_timeout.min(most), cx));
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         self.write_timer.clear();

@@ -3,7 +3,7 @@
 use std::task::Context;
 
 use http::StatusCode;
-use octelium_http::Headers;
+use octelium_http::{Headers, memory::Pressure};
 use octelium_http1::shared::keep_waker;
 
 use super::{Connection, Role, SEND_BUDGET_BYTES};
@@ -54,11 +54,22 @@ impl Connection {
         }
     }
 
+    /// Whether a caller that doesn't read may hold only little, and briefly. Ending its streams leaves their frames in the outbox.
+    pub(crate) fn is_shedding(&self) -> bool {
+        self.role == Role::Server && Pressure::EndLarge.is_reached()
+    }
+
+    #[inline]
+    fn has_room(&self) -> bool {
+        let held = self.outbox.held();
+        held < PIECE_BYTES_MAX as usize || held < SEND_BUDGET_BYTES && !self.is_shedding()
+    }
+
     /// If there is no capacity, the task is woken when there may be some.
     pub(crate) fn capacity(&mut self, state: &mut State, cx: &Context<'_>) -> Result<Capacity, Aborted> {
         state.check_sending()?;
         let window = state.send_window.min(self.sending.window);
-        let has_room = self.outbox.held() < SEND_BUDGET_BYTES;
+        let has_room = self.has_room();
         if window > 0 && has_room {
             return Ok(Capacity::Bytes(window.min(PIECE_BYTES_MAX) as usize));
         }
@@ -109,7 +120,7 @@ impl Connection {
 
     /// Wakes the streams that wait for capacity and have some now. They take turns at going first.
     pub(crate) fn wake_blocked(&mut self) {
-        if !self.sending.has_blocked || self.sending.window <= 0 || self.outbox.held() >= SEND_BUDGET_BYTES {
+        if !self.sending.has_blocked || self.sending.window <= 0 || !self.has_room() {
             return;
         }
         self.sending.has_blocked = false;
