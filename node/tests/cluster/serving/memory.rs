@@ -19,10 +19,11 @@ use crate::{
 
 /// The bytes in each of the node's sockets to callers and to the upstream, unless it is empty.
 fn queued(stage: &Stage) -> Vec<usize> {
+    const ESTABLISHED: &str = "01";
     let [own, upstream] = [stage.node.http, stage.upstream].map(|address| format!("0100007F:{:04X}", address.port()));
     let table = fs::read_to_string("/proc/net/tcp").unwrap();
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let rows = rows.filter(|row| row[1] == own || row[2] == upstream);
+    let rows = rows.filter(|row| row[3] == ESTABLISHED && (row[1] == own || row[2] == upstream));
     let bytes = rows.map(|row| row[4].split(':').map(|hex| usize::from_str_radix(hex, 16).unwrap()).sum::<usize>());
     bytes.filter(|bytes| *bytes > 0).collect()
 }
