@@ -126,6 +126,10 @@ impl Local {
         self.calls.is_empty()
     }
 
+    pub fn has_had_calls(&self) -> bool {
+        self.last_id > 0
+    }
+
     pub fn has_record(&self) -> bool {
         !self.permit.until.is_zero()
     }

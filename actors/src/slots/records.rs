@@ -93,7 +93,9 @@ impl Slots {
         let members: Vec<_> = replica.known_members().iter().map(|member| member.id).collect();
         // After its removal, a drained node could no longer give its part up.
         let is_drained = replica.state().key(&drained_key(replica.node_id())).is_some();
-        if members.len() < 2 || is_drained || !usage.has_limits(&replica.state()) {
+        // Only its calls reveal the limit of a generated configuration.
+        let has_limits = usage.has_limits(&replica.state()) || self.local.lock().has_had_calls();
+        if members.len() < 2 || is_drained || !has_limits {
             return None;
         }
         Box::pin(replica.try_require(Level::MEMBERS)).await.ok()?.then_some(members)
