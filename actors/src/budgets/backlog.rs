@@ -54,6 +54,12 @@ pub(super) struct Spending {
     pub(super) rows: Vec<Row>,
 }
 
+impl Spending {
+    fn has_ceiling(&self) -> bool {
+        self.charges.iter().any(|charge| charge.is_ceiling)
+    }
+}
+
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Charge {
     #[prost(message, required, tag = "1")]
@@ -162,7 +168,7 @@ impl Backlog {
 
     /// Notes what a crash would charge for a call.
     pub(super) fn estimate(&mut self, call: u64, estimate: Spending) {
-        self.concerns_ceiling |= estimate.charges.iter().any(|charge| charge.is_ceiling);
+        self.concerns_ceiling |= estimate.has_ceiling();
         self.set_estimate(call, estimate.clone());
         self.record().estimates.insert(call, estimate);
     }
@@ -178,6 +184,8 @@ impl Backlog {
     /// Closes the next batch.
     pub(super) fn send(&mut self) -> &Batch {
         self.sent += 1;
+        // A journal that misses a request can't charge its calls in flight.
+        self.concerns_ceiling |= self.estimates.values().any(Spending::has_ceiling);
         self.record();
         self.batches.entry(self.sent).or_default()
     }

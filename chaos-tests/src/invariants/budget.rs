@@ -56,6 +56,8 @@ struct Start {
     /// The log has the calls that ended before this time.
     flushed_at: u64,
     has_damaged_journal: bool,
+    /// Only a reboot has damaged it, while it promised to flush the calls under a ceiling.
+    has_all_calls: bool,
     /// It has reported below level 7, where no share lapses.
     is_downgraded: bool,
 }
@@ -184,13 +186,22 @@ impl BudgetKept {
     }
 
     pub fn damaged_journal(&mut self, sender: u64) {
-        self.starts.entry(sender).or_default().has_damaged_journal = true;
+        let start = self.starts.entry(sender).or_default();
+        start.has_damaged_journal = true;
+        start.has_all_calls = false;
         // Any call may have lost its settlement, and kept its estimate.
         for number in 0..self.calls.len() {
             if self.calls[number].sender == sender {
                 self.spend(number, self.calls[number].estimates.last().map_or(0, |(_, amount)| *amount));
             }
         }
+    }
+
+    /// `promises_flush`: the journal's last remaining record does.
+    pub fn rebooted(&mut self, sender: u64, promises_flush: bool) {
+        let has_all_calls = promises_flush && self.rules.is_ceiling && !self.start(sender).has_damaged_journal;
+        self.damaged_journal(sender);
+        self.starts.entry(sender).or_default().has_all_calls = has_all_calls;
     }
 
     pub fn downgraded(&mut self, sender: u64) {

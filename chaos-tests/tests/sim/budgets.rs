@@ -88,8 +88,8 @@ fn calls_that_a_restart_drops_are_missed() {
 }
 
 #[test]
-fn a_flush_that_is_only_promised_breaks_the_ceiling() {
-    caught(InjectedBug::NoFlush, "ceiling");
+fn a_flush_that_is_only_promised_loses_calls() {
+    caught(InjectedBug::NoFlush, "lost");
 }
 
 #[test]

@@ -70,7 +70,7 @@ impl BudgetKept {
             |at| !start.has_damaged_journal && start.crashed_at.is_none_or(|crash| at + JOURNALED_WITHIN < crash);
         let is_lost = match call.end {
             Some((at, _)) if is_journaled(at) || at < start.flushed_at => settled == 0,
-            _ => settled + estimated == 0 && is_journaled(call.admitted_at),
+            _ => settled + estimated == 0 && (is_journaled(call.admitted_at) || start.has_all_calls),
         };
         let amount = |entry: Option<&(u64, u64)>| entry.map_or(0, |(_, amount)| *amount);
         let cost = |estimate| settled * amount(call.end.as_ref()) + estimated * amount(estimate);

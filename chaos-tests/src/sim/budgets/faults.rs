@@ -109,8 +109,12 @@ impl World {
                 let flushed =
                     journal.records.iter().rposition(|record| record.is_flushed && flushes || record.is_closed);
                 journal.records.truncate(kept.max(flushed.unwrap_or(0) + 1));
-                node.journals.values_mut().for_each(|journal| journal.is_rebooted = true);
+                for (sender, journal) in &mut node.journals {
+                    journal.is_rebooted = true;
+                    self.kept.rebooted(*sender, journal.records.last().is_some_and(|last| last.promises_flush));
+                }
                 node.clock = Clock::new(random);
+                return;
             }
             _ => return,
         }
