@@ -89,7 +89,14 @@ fn young(features: &Features) -> std::ops::Range<usize> {
 
 /// Whether the node says nothing about the claim. One that lags doesn't know a new Service, whatever the age of its view.
 pub fn is_unsure(answer: &Answer) -> bool {
-    let codes = ["VIEW_TOO_OLD", "HOST_UNKNOWN", "UPSTREAM_CLOSED", "UPSTREAM_TIMEOUT", "UPSTREAM_UNREACHABLE"];
+    let codes = [
+        "VIEW_TOO_OLD",
+        "HOST_UNKNOWN",
+        "NODE_STOPPING",
+        "UPSTREAM_CLOSED",
+        "UPSTREAM_TIMEOUT",
+        "UPSTREAM_UNREACHABLE",
+    ];
     answer.status == 503 || answer.code.as_deref().is_some_and(|code| codes.contains(&code))
 }
 
