@@ -30,8 +30,9 @@ pub async fn until(world: &Shared, ends: Instant) -> anyhow::Result<()> {
             22..30 => stop(world, number, false, lasts),
             30..34 => all_stop(world, lasts),
             34..46 => pause(world, number, lasts),
-            46..56 => split(world),
-            56..66 => one_way(world, number),
+            46..53 => split(world),
+            53..59 => restart_alone(world, number).await,
+            59..66 => one_way(world, number),
             66..76 => world.lock().slow(),
             76..88 => world.lock().heal(),
             88..92 => step_down(world, number),
@@ -156,6 +157,19 @@ fn split(world: &Shared) {
         world.cut.extend((0..sides.len()).filter(|to| sides[from] != sides[*to]).map(|to| (from, to)));
     }
     world.note(&format!("the network is split: {sides:?}"));
+}
+
+/// The node starts without a quorum. If it led, it has entries that the others replace.
+async fn restart_alone(world: &Shared, number: usize) {
+    {
+        let mut world = world.lock();
+        let others = (0..world.nodes.len()).filter(|other| *other != number);
+        world.cut.extend(others.flat_map(|other| [(other, number), (number, other)]));
+        world.note(&format!("n{number} is cut off"));
+    }
+    sleep(Duration::from_secs(3)).await;
+    restart_crashed(world);
+    stop(world, number, false, Duration::from_millis(100));
 }
 
 fn one_way(world: &Shared, number: usize) {
