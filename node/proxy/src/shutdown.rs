@@ -27,6 +27,8 @@ use crate::respond::{Code, Rejection};
 const QUIET_WITHIN: Duration = Duration::from_secs(60);
 /// How long it answers with `Connection: close` before it stops accepting, so that no busy connection is closed as idle.
 const ANNOUNCE_FOR: Duration = Duration::from_millis(500);
+/// How long it looks for a gap between requests. Those that outlast this count as slow.
+const GAP_WITHIN: Duration = Duration::from_millis(1100);
 /// How long the node waits for requests that began during its wait.
 pub const LAST_REQUESTS_WITHIN: Duration = Duration::from_secs(5);
 /// How long the last bytes of responses have to reach their callers.
@@ -85,6 +87,11 @@ impl Shutdown {
         self.is_restart.load(Relaxed)
     }
 
+    /// Whether a restart that has been announced may stop accepting at any moment.
+    pub fn is_handover_near(&self) -> bool {
+        self.is_restart() && !matches!(*self.stage.borrow(), Stage::RefusingModels | Stage::RefusingCalls)
+    }
+
     /// Ends all waiting for requests.
     pub fn force(&self) {
         self.is_forced.send_replace(true);
@@ -130,12 +137,7 @@ impl Shutdown {
         self.log_long_work().await;
         self.wait_for_none(deadline, |counts| counts.earlier_long).await;
         if self.is_restart() {
-            let patience = deadline.min(began + QUIET_WITHIN);
-            let busy = |counts: &Counts| counts.models + counts.tools + counts.slow;
-            if self.wait_for_none(patience, busy).await {
-                self.announce().await;
-                self.wait_for_none(patience, busy).await;
-            }
+            self.find_quiet_moment(deadline.min(began + QUIET_WITHIN)).await;
         }
         // The calls that it has admitted get their whole time, unless a signal has turned the restart into a stop.
         if self.is_restart() {
@@ -158,6 +160,22 @@ impl Shutdown {
     pub async fn interrupt(&self) {
         self.advance(Stage::Interrupting);
         self.wait_for_none(Instant::now() + LAST_BYTES_WITHIN, |counts| counts.interrupted).await;
+    }
+
+    async fn find_quiet_moment(&self, patience: Instant) {
+        let busy = |counts: &Counts| counts.models + counts.tools + counts.slow;
+        if !self.wait_for_none(patience, busy).await {
+            return;
+        }
+        self.announce().await;
+        // Twice, since a response from before the announcement leaves its connection open for one more request.
+        for _ in 0..2 {
+            if self.wait_for_none(patience.min(Instant::now() + GAP_WITHIN), |counts| counts.later).await {
+                break;
+            }
+            self.wait_for_none(patience, busy).await;
+        }
+        self.wait_for_none(patience, busy).await;
     }
 
     fn advance(&self, stage: Stage) {

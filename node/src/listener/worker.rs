@@ -559,6 +559,9 @@ async fn open(
     permit: Rc<ConnectionPermit>,
 ) -> Option<(Connection, Downstream, Protocol)> {
     let server = &*server;
+    if listen.drain.is_announced() && drain::is_left_to_next_program(server, &stream, &listen).await {
+        return None;
+    }
     let handshake_timeout = server.parts.handshake_timeout;
     if (listen.is_tls || listen.is_proxied) && !has_first_byte(server, &stream, &listen.drain).await {
         return None;
@@ -639,13 +642,13 @@ async fn has_first_byte(server: &Server, stream: &TcpStream, drain: &Drain) -> b
     // Peeking is needed: a socket may be reported readable without data.
     let peeking = tokio::time::timeout(server.parts.handshake_timeout, stream.peek(&mut first));
     tokio::select! {
-            biased;
-            peeked = peeking => matches!(peeked, Ok(Ok(1..))),
-            () = drain.fired() => {
-     drain.offer(stream);
-     false
-    }
+        biased;
+        peeked = peeking => matches!(peeked, Ok(Ok(1..))),
+        () = drain.fired() => {
+            drain.offer(stream);
+            false
         }
+    }
 }
 
 /// Waits for the first bytes within TLS, for HTTP/2 and the control API, where the client speaks first.
@@ -680,13 +683,13 @@ async fn begins_http2(server: &Server, io: &mut Downstream, drain: &Drain) -> Op
     let Limits { idle_timeout, head_timeout, .. } = server.parts.limits;
     let mut seen = BytesMut::new();
     let read = tokio::select! {
-            biased;
-            read = tokio::time::timeout(idle_timeout, io.read_ahead(&mut seen)) => read,
-            () = drain.fired() => {
-     drain.offer(&*io);
-     return None;
-    }
-        };
+        biased;
+        read = tokio::time::timeout(idle_timeout, io.read_ahead(&mut seen)) => read,
+        () = drain.fired() => {
+            drain.offer(&*io);
+            return None;
+        }
+    };
     if read.ok()?.ok()? == 0 {
         return None;
     }

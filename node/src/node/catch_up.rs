@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     cluster::{ClusterStart, Membership, contacts::LastContacts},
+    system::handover,
     tasks::{Monitor, Tasks},
     telemetry::metrics::readiness::Majority,
 };
@@ -23,14 +24,22 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// Resolves when the node should serve what it stored. A new node, a removed one and a copy go on waiting.
-pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica) {
+pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica, freshness: &Freshness) {
     let Some(entering) = entering else { return pending().await };
+    let may_serve = || replica.known_members().len() > 1 && entering.may_serve_stored();
     let began = Instant::now();
+    // The previous program served without a quorum too, and asking silent nodes would keep its callers waiting.
+    if handover::has_taken_over() && freshness.age() > SILENT_AFTER {
+        sleep(MAJORITY_WITHIN).await;
+        if may_serve() {
+            return;
+        }
+    }
     loop {
         sleep(AGAIN_AFTER).await;
         let Ok(has_majority) = replica.reaches_majority().await else { continue };
         let patience = if has_majority { LEADER_WITHIN } else { MAJORITY_WITHIN };
-        if began.elapsed() >= patience && replica.known_members().len() > 1 && entering.may_serve_stored() {
+        if began.elapsed() >= patience && may_serve() {
             return;
         }
     }

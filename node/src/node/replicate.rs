@@ -57,7 +57,7 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) ->
     let (freshness, began) = (Freshness::restore(&replica), boot_time_ns());
     let ready = tokio::select! {
         ready = replica.ready() => ready.map(|()| freshness.confirmed(began)).map_err(anyhow::Error::from),
-        () = Box::pin(catch_up::give_up(entering.as_ref(), &replica)) => Ok(()),
+        () = Box::pin(catch_up::give_up(entering.as_ref(), &replica, &freshness)) => Ok(()),
         () = duplicate_node => Err(anyhow!(cluster::DUPLICATE_NODE)),
         restart = watch_pod(pod.as_deref(), &replica, served) => Err(restart),
     };

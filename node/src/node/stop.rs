@@ -55,9 +55,11 @@ impl Node {
         }
         // It may have been elected meanwhile.
         shutdown.unless_forced(step_down()).await;
+        // A pod is killed 10 s after `modelDrainTimeout`.
+        let last = if began.elapsed() < timeouts.long_work { LAST_REQUESTS_WITHIN } else { LAST_REQUESTS_WITHIN / 2 };
         let deadline = match shutdown.is_restart() {
             true => Instant::now() + LAST_REQUESTS_WITHIN,
-            false => (began + timeouts.requests).max(Instant::now() + timeouts.requests.min(LAST_REQUESTS_WITHIN / 2)),
+            false => (began + timeouts.requests).max(Instant::now() + timeouts.requests.min(last)),
         };
         self.close(Some(deadline)).await
     }

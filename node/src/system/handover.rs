@@ -127,6 +127,11 @@ pub fn is_possible() -> bool {
     with(|_| true)
 }
 
+/// Whether this program has taken over from another, so that callers wait for its start.
+pub fn has_taken_over() -> bool {
+    with(|state| state.previous.version == VERSION)
+}
+
 /// A random number that stays the same for all programs of this process. It is `fresh` in the first one.
 pub fn process_id(fresh: u64) -> u64 {
     with(|state| Some(*state.next.process_id.insert(state.previous.process_id.unwrap_or(fresh)))).unwrap_or(fresh)

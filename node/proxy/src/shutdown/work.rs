@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::LAST_REQUESTS_WITHIN;
+
 /// Workers count their work, and its age, in ticks of this length.
 pub(crate) const TICK: Duration = Duration::from_millis(25);
 /// The longest time over which a worker ends its overdue work, so that the callers don't all return at once.
@@ -20,7 +22,7 @@ pub(crate) enum Stage {
     RefusingCalls,
     /// Overdue work ends, one after the other.
     Ending,
-    /// New connections have to wait, so streams and transfers end within a second.
+    /// New connections aren't served, so streams and transfers end soon.
     Closing,
     /// Everything ends at once.
     Interrupting,
@@ -60,11 +62,18 @@ impl Work {
         self.is_earlier || self.is_call() || self.kind == Kind::Stream && self.age >= TICKS_A_SECOND
     }
 
-    /// Whether it must end now, so many ticks into `stage`.
-    pub fn must_end(self, stage: Stage, ticks: u8) -> bool {
+    pub fn tick(&mut self, stage: Stage) {
+        // The node has waited for this response, so its body gets a time of its own.
+        let awaits_response = stage == Stage::Closing && self.kind == Kind::Request;
+        self.age = if awaits_response { 0 } else { self.age.saturating_add(1) };
+    }
+
+    /// Whether it must end now, so many ticks into `stage`. Only a restart keeps other callers waiting meanwhile.
+    pub fn must_end(self, stage: Stage, ticks: u8, is_restart: bool) -> bool {
         match (stage, self.kind) {
             (Stage::Closing, Kind::Stream) => ticks >= TICKS_A_SECOND / 2,
-            (Stage::Closing, Kind::Transfer) => ticks >= TICKS_A_SECOND / 4 * 3,
+            (Stage::Closing, Kind::Transfer) if is_restart => ticks.min(self.age) >= TICKS_A_SECOND / 4 * 3,
+            (Stage::Closing, Kind::Transfer) => TICK * ticks.min(self.age).into() >= LAST_REQUESTS_WITHIN,
             _ => stage == Stage::Interrupting,
         }
     }
@@ -89,6 +98,8 @@ pub(crate) struct Counts {
     pub earlier_models: usize,
     pub earlier: usize,
     pub earlier_long: usize,
+    /// What began later, except streams.
+    pub later: usize,
     /// Later requests and transfers that would keep new connections waiting.
     pub slow: usize,
     /// What has yet to end in [`Stage::Ending`].
@@ -107,6 +118,7 @@ impl Counts {
         self.earlier_models += of(work.is_earlier && is_model);
         self.earlier += of(work.is_earlier && !is_model);
         self.earlier_long += of(work.is_earlier && !is_model && is_long);
+        self.later += of(!work.is_earlier && work.kind != Kind::Stream);
         self.slow += of(!work.is_earlier && work.is_slow());
     }
 }
@@ -121,6 +133,19 @@ pub(crate) fn remaining(total: usize, ticks: u8) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_response_that_begins_late_has_time_for_its_body() {
+        let ends_at = |is_restart| {
+            let mut work = Work::default();
+            (1..=u8::MAX).find(|ticks| {
+                work.kind = if *ticks > 50 { Kind::Transfer } else { Kind::Request };
+                work.tick(Stage::Closing);
+                work.must_end(Stage::Closing, *ticks, is_restart)
+            })
+        };
+        assert_eq!([true, false].map(ends_at), [Some(80), Some(250)]);
+    }
 
     #[test]
     fn many_streams_end_over_three_seconds_and_one_at_once() {

@@ -15,6 +15,8 @@ use crate::{listener::accept::BACKLOG, system::handover};
 
 /// How long a restart leaves idle connections open for a request that is on its way.
 const RESTART_GRACE: Duration = Duration::from_millis(300);
+/// Long enough for the workers to count their work, and for the node to stop accepting.
+const UNREAD_FOR: Duration = Duration::from_millis(100);
 const POLL_EVERY: Duration = Duration::from_millis(50);
 /// After so many polls, a restart no longer waits for connections without a request, such as those whose client doesn't
 /// close its side. It counts polls, so that a node which was paused first reads what has arrived.
@@ -36,6 +38,15 @@ pub(super) fn release(server: &Rc<Server>, listener: TcpListener, listen: &Rc<Li
     }
     // Callers in the queue may have sent a request. Later ones are refused, as the socket is closed then.
     serve_accepted(server, (0..BACKLOG).map_while(|_| Some(listener.accept().ok()?.0)), listen);
+}
+
+/// Leaves a new connection unread for a moment. A caller who sends one slow request after another would otherwise leave no gap
+/// for the handover.
+pub(super) async fn is_left_to_next_program(server: &Server, stream: &TcpStream, listen: &Listening) -> bool {
+    if server.parts.shutdown.is_handover_near() {
+        sleep(UNREAD_FOR).await;
+    }
+    listen.drain.offer(stream)
 }
 
 /// Keeps a connection of which nothing has been read.

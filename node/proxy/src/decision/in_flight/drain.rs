@@ -69,7 +69,7 @@ impl InFlight {
                 _ = stages.changed() => {}
                 _ = clock.tick() => {
                     ticks = ticks.saturating_add(1);
-                    self.each(|slot| slot.work.age = slot.work.age.saturating_add(1));
+                    self.each(|slot| slot.work.tick(stage));
                 }
             }
         }
@@ -100,7 +100,7 @@ impl InFlight {
         for slot in self.inner.borrow_mut().slots.iter_mut().flatten().filter(|slot| !slot.work.is_ended) {
             let is_overdue = stage == Stage::Ending && slot.work.is_overdue();
             overdue += usize::from(is_overdue);
-            if is_overdue && overdue > remaining || slot.work.must_end(stage, ticks) {
+            if is_overdue && overdue > remaining || slot.work.must_end(stage, ticks, self.shutdown.is_restart()) {
                 slot.work.is_ended = true;
                 slot.schedule();
                 ended += 1;
