@@ -474,3 +474,22 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
         }
     }
 }
+
+#[test]
+fn every_failure_mode_names_tests_that_exist() {
+    let mut paths = Vec::from(["actors/src", "consensus/src", "node"].map(|top| root().join(top)));
+    let mut code = String::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            code += &fs::read_to_string(path).unwrap();
+        }
+    }
+    let functions: BTreeSet<_> = code.split("fn ").map(name_at).collect();
+    let page = read("docs/src/failure-modes.md");
+    for row in page.split_once("|---|\n").unwrap().1.lines() {
+        let tests = row.split_once("<!-- tests: ").and_then(|(_, rest)| rest.strip_suffix(" --> |"));
+        assert!(tests.is_some_and(|tests| tests.split(' ').all(|test| functions.contains(test))), "{row}");
+    }
+}
