@@ -29,7 +29,11 @@ impl Node {
             None => has_peers,
         };
         tracing::info!("draining");
-        let step_down = || OptionFuture::from(has_successor.then(|| Box::pin(cluster::step_down(&self.replica))));
+        let step_down = || {
+            // Without a quorum, nobody could take over.
+            let is_useful = has_successor && !self.freshness.is_quorum_lost();
+            OptionFuture::from(is_useful.then(|| Box::pin(cluster::step_down(&self.replica))))
+        };
         if has_peers || !is_restart {
             shutdown.unless_forced(Box::pin(self.replica.announce_stop())).await;
             self.serving.leaving.send_replace(true);
@@ -43,6 +47,7 @@ impl Node {
             // What other nodes relay through a tunnel ends only once its client has moved.
             self.serving.sources.tunnels.stop().await;
         }
+        let has_stepped_down = !self.replica.is_leader();
         let (began, timeouts) = (Instant::now(), self.drain_timeouts);
         let failure = tokio::select! {
             _ = shutdown.unless_forced(Box::pin(shutdown.wind_down(timeouts))) => None,
@@ -53,8 +58,10 @@ impl Node {
         if let Some(reason) = failure {
             tracing::error!(reason, "the node can't go on serving while it waits");
         }
-        // It may have been elected meanwhile.
-        shutdown.unless_forced(step_down()).await;
+        // It may have been elected meanwhile. Calls are refused by now, so a search that has failed isn't repeated.
+        if has_stepped_down {
+            shutdown.unless_forced(step_down()).await;
+        }
         // A pod is killed 10 s after `modelDrainTimeout`.
         let last = if began.elapsed() < timeouts.long_work { LAST_REQUESTS_WITHIN } else { LAST_REQUESTS_WITHIN / 2 };
         let deadline = match shutdown.is_restart() {
