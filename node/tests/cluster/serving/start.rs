@@ -89,3 +89,22 @@ async fn no_restart_clock_copy_or_removal_extends_view_age_max() {
     .await;
     becomes(third, &kept, TOO_OLD).await;
 }
+
+/// A restart would refuse calls to models during the search.
+#[tokio::test]
+async fn a_leader_without_a_quorum_looks_for_no_successor() {
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    // The quorum counts as lost before that.
+    let mut members = three_with([&["--view-age-max", "8s"], &[], &[]]).await;
+    let (api, upstream) = (members[0].api(&members[0]).await, Upstream::ok().await);
+    voters(&api, 3).await;
+    let token = api.caller("ann").await;
+    let open = service("open", &upstream.url(), json!({ "isAnonymous": true, "authorization": null }));
+    everywhere(&api, &api.apply(&[open, service("api", &upstream.url(), json!({}))]).await).await;
+    for member in &mut members[1..] {
+        member.process.take().unwrap().kill().await;
+    }
+    becomes(&members[0], &token, "503 VIEW_TOO_OLD").await;
+    let log = members[0].process.take().unwrap().signal("TERM").await.errors;
+    assert!(!log.contains("no other node took over"), "{log}");
+}
