@@ -12,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::{
     exchange::Exchange,
     grpc::status::Status,
-    inbound::shed,
+    inbound::shed::Stall,
     observe::{access_log::AccessLog, telemetry::traffic::Stopwatch},
     protocol,
     respond::{Code, Rejection},
@@ -51,6 +51,7 @@ pub(crate) struct Guarded {
     deadline: Option<Instant>,
     /// Made when the deadline is first checked.
     timer: Option<Pin<Box<Sleep>>>,
+    stall: Stall,
 }
 
 impl ResponseGuard {
@@ -69,6 +70,7 @@ impl ResponseGuard {
                 body: Body::empty(),
                 deadline: None,
                 timer: None,
+                stall: Stall::default(),
             },
         ))
     }
@@ -285,9 +287,9 @@ impl Source for Guarded {
         if self.is_timed_out(cx) {
             return Err(BodyError::Timeout);
         }
-        if Pressure::EndLarge.is_reached()
+        if Pressure::RefuseLarge.is_reached()
             && let Some(rejection) =
-                shed::slow_reader(&self.exchange.request, self.summary.body_bytes, self.body.length())
+                self.stall.check(&self.exchange.request, self.summary.body_bytes, self.body.length())
         {
             return Err(BodyError::Interrupted(self.exchange.outcome.rejection.insert(rejection).code));
         }

@@ -24,6 +24,7 @@ use octelium_actors::{
     sessions::{SessionEntry, entry::LiveToken, gate},
 };
 use octelium_api::login::Assurance;
+use octelium_http::memory::Pressure;
 use octelium_http1::fair_share::FairShare;
 use octelium_plugins::Effects;
 use octelium_policy::Reads;
@@ -65,6 +66,8 @@ struct Inner {
     first_end_unix: i64,
     /// When requests whose rules read the time are checked next.
     next_timed_unix: i64,
+    /// When all requests were last woken for lack of memory.
+    woken_unix: i64,
     /// The Services of the last comparison, and their memory addresses.
     hosts: Hosts,
     routed: Hosts,
@@ -230,6 +233,10 @@ impl InFlight {
         let inner = &mut *self.inner.borrow_mut();
         if self.view_age.is_too_old() {
             inner.slots.iter_mut().flatten().filter(|slot| slot.session.is_some()).for_each(Slot::schedule);
+        }
+        // Nothing else wakes a response whose caller has stopped reading, and it must give its memory back.
+        if Pressure::RefuseLarge.is_reached() && std::mem::replace(&mut inner.woken_unix, now_unix) != now_unix {
+            inner.slots.iter().flatten().filter_map(|slot| slot.waker.as_ref()).for_each(Waker::wake_by_ref);
         }
         if now_unix >= inner.next_timed_unix {
             inner.next_timed_unix = now_unix + TIMED_SECONDS;

@@ -1,6 +1,9 @@
 //! Refuses what is large while the node is short of memory. The gateway's own endpoints don't pass here.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use http::Method;
@@ -17,6 +20,8 @@ use crate::{
 /// What a response of unknown length has sent before it counts as large. It is below HTTP/2's first window, at which a caller
 /// that reads nothing holds it up.
 const UNDECLARED_BYTES_MAX: u64 = 32 << 10;
+/// How long callers that read nothing may keep the memory for which others are refused.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 static COUNT: AtomicU64 = AtomicU64::new(0);
 
@@ -55,11 +60,21 @@ pub(crate) fn download(request: &Request, response: &Response) -> Option<Rejecti
     (is_download && response.body.length().is_some_and(is_large)).then(|| refusal("the response is large"))
 }
 
-/// Ends a large response that waits for its caller, after `sent` bytes and with `left` to go.
-#[cold]
-pub(crate) fn slow_reader(request: &Request, sent: u64, left: Option<u64>) -> Option<Rejection> {
-    let has_much_left = left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
-    (request.route.is_some() && has_much_left).then(|| refusal("the caller reads a large response too slowly"))
+/// How much a response had sent when it last waited for its caller under pressure, and since when.
+#[derive(Default)]
+pub(crate) struct Stall(Option<(u64, Instant)>);
+
+impl Stall {
+    /// Whether to end a response that waits for its caller, after `sent` bytes and with `left` to go.
+    #[cold]
+    pub(crate) fn check(&mut self, request: &Request, sent: u64, left: Option<u64>) -> Option<Rejection> {
+        self.0.take_if(|(before, _)| *before != sent);
+        let (_, since) = self.0.get_or_insert_with(|| (sent, Instant::now()));
+        // A model's answer fills buffers slowly, and would have to be paid for again.
+        let has_much_left = !request.protocol.is_llm() && left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
+        let ends = since.elapsed() >= STALL_TIMEOUT || has_much_left && Pressure::EndLarge.is_reached();
+        (request.route.is_some() && ends).then(|| refusal("the caller reads the response too slowly"))
+    }
 }
 
 struct Counted(u64);

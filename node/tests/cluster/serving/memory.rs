@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
         memory::{Stage, chat},
     },
     support::{
+        PATIENCE,
         http::{Call, Connection, full, get, post},
         process::command,
         soon, until,
@@ -89,9 +91,9 @@ async fn press(stage: &Stage, readers: &mut Vec<TcpStream>, step: usize, what: &
             return;
         }
         assert!(readers.len() < 2000, "no pressure for {what}");
-        for _ in 0..4 {
-            readers.push(stage.slow_reader("/endless").await);
-        }
+        // The last step must be reached before the one below it has ended the stalled readers.
+        let more = (0..if step < 3 { 4 } else { 16 }).map(|_| stage.slow_reader("/endless"));
+        readers.extend(join_all(more).await);
     }
 }
 
@@ -140,6 +142,14 @@ async fn a_node_short_of_memory_sheds_caches_and_large_requests_and_recovers() {
     .await;
     let mut health = Connection::plain(stage.node.metrics.unwrap()).await;
     assert_eq!(health.call(&get("metrics", "/readyz")).await.status, 200);
+
+    // Callers that stalled before the pressure began don't keep it up.
+    let relief = async {
+        while stage.gauge("pressure").await >= 2 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(3 * PATIENCE, relief).await.expect("stalled responses are ended");
 
     drop(readers);
     until("the memory's return", async || (stage.gauge("used_bytes").await < 80 << 20).then_some(())).await;
