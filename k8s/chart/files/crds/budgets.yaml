@@ -123,11 +123,12 @@ spec:
                 nullable: true
                 type: array
               onUnavailable:
-                description: "What happens while it can't be known what is left. Default: DENY."
+                description: "What happens while it can't be known what is left. Default: LOCAL, but DENY for a ceiling."
                 enum:
                 - ON_UNAVAILABLE_UNSET
                 - DENY
                 - ALLOW
+                - LOCAL
                 nullable: true
                 type: string
               perEndUser:

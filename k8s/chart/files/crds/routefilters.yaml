@@ -625,6 +625,7 @@ spec:
                           - ON_UNAVAILABLE_UNSET
                           - DENY
                           - ALLOW
+                          - LOCAL
                           nullable: true
                           type: string
                         statusCode:

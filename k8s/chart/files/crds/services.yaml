@@ -1551,6 +1551,7 @@ spec:
                                   - ON_UNAVAILABLE_UNSET
                                   - DENY
                                   - ALLOW
+                                  - LOCAL
                                   nullable: true
                                   type: string
                                 statusCode:
@@ -3101,6 +3102,7 @@ spec:
                                   - ON_UNAVAILABLE_UNSET
                                   - DENY
                                   - ALLOW
+                                  - LOCAL
                                   nullable: true
                                   type: string
                                 statusCode:
@@ -3297,11 +3299,12 @@ spec:
                                   nullable: true
                                   type: string
                                 onUnavailable:
-                                  description: "What happens while it can't be known what is left. Default: DENY."
+                                  description: "What happens while it can't be known what is left. Default: LOCAL, but DENY with `estimate: BOUND` or a written `mode: STRICT`."
                                   enum:
                                   - ON_UNAVAILABLE_UNSET
                                   - DENY
                                   - ALLOW
+                                  - LOCAL
                                   nullable: true
                                   type: string
                                 outputCap:
@@ -4953,6 +4956,7 @@ spec:
                                   - ON_UNAVAILABLE_UNSET
                                   - DENY
                                   - ALLOW
+                                  - LOCAL
                                   nullable: true
                                   type: string
                                 statusCode:
@@ -6622,6 +6626,7 @@ spec:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
                                         - ALLOW
+                                        - LOCAL
                                         nullable: true
                                         type: string
                                       statusCode:
@@ -7792,6 +7797,7 @@ spec:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
                                         - ALLOW
+                                        - LOCAL
                                         nullable: true
                                         type: string
                                       statusCode:
@@ -7943,6 +7949,7 @@ spec:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
                                         - ALLOW
+                                        - LOCAL
                                         nullable: true
                                         type: string
                                       outputCap:
@@ -9217,6 +9224,7 @@ spec:
                                         - ON_UNAVAILABLE_UNSET
                                         - DENY
                                         - ALLOW
+                                        - LOCAL
                                         nullable: true
                                         type: string
                                       statusCode:
