@@ -13,7 +13,7 @@ use std::{
 
 /// The part of the limit by which the count may be off.
 const TOLERANCE_DIVISOR: u64 = 64;
-/// The time between two listings is at least so many times what the last one took.
+/// The time between two listings is at least so many times what the last one took, unless the sum grows by much of what is left.
 const PAUSE_FACTOR: u32 = 10;
 /// Others may free as much as this process takes, and leave the sum as it was.
 const AGE_MAX: Duration = Duration::from_secs(5);
@@ -41,7 +41,9 @@ impl Sockets {
         }
         self.0.take_if(|last| {
             let (age, has_moved) = (last.ended.elapsed(), last.machine_bytes.abs_diff(machine_bytes) > tolerance);
-            (has_moved || age > AGE_MAX) && age > last.cpu_time * PAUSE_FACTOR
+            let is_urgent =
+                machine_bytes.saturating_sub(last.machine_bytes) > tolerance.max(super::usage().available / 8);
+            is_urgent || (has_moved || age > AGE_MAX) && age > last.cpu_time * PAUSE_FACTOR
         });
         let listing = self.0.get_or_insert_with(|| {
             let before = cpu_time();
