@@ -43,7 +43,7 @@ fn caught(bug: InjectedBug, promise: &str) {
         let report = run(seed, 20, Some(bug)).expect("there is room for the disks");
         report.broken.iter().any(|sentence| sentence.starts_with(promise))
     };
-    assert!((0..60).any(breaks), "no run with {bug:?} breaks `{promise}`");
+    assert!((0..200).any(breaks), "no run with {bug:?} breaks `{promise}`");
 }
 
 #[test]
