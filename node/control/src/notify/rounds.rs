@@ -81,7 +81,11 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
 fn plan_all(inner: &Inner, reading: &Reading, withheld: &[Type], planners: &mut Planners) -> Vec<Planned> {
     let (state, now, unix) = (inner.store.state(), (inner.hooks.clock.monotonic)(), inner.store.now().unix());
     planners.retain(|uid, _| state.get(Kind::Notifier, uid).is_some());
-    let events = || reading.events().filter(|event| !withheld.contains(&event.r#type()));
+    // The only voter's stalled disk is announced as an outage. An outbox would repeat that once the disk is well.
+    let replica = &inner.store.replica;
+    let outage = (replica.group_status().voters == 1).then(|| format!("node/{:016x}/stall", replica.node_id()));
+    let is_withheld = |event: &Event| withheld.contains(&event.r#type()) || outage.as_ref() == Some(&event.key);
+    let events = || reading.events().filter(|event| !is_withheld(event));
     // The cluster's own Notifiers, which have no team, get all events.
     let mut by_team = HashMap::<Option<&str>, Vec<&Event>>::from([(None, events().collect())]);
     for event in events().filter(|event| !event.team.is_empty()) {

@@ -147,7 +147,8 @@ async fn hang_the_disk() {
 
     let title = receiver.expect("outage/", &["node.unhealthy"]).await[0]["data"]["title"].to_string();
     assert!(title.contains("has a stalled disk"), "{title}");
-    assert!(nodes(api).await.nodes[0].disk_stall_milliseconds >= 5000);
+    let has_lasted = async || (nodes(api).await.nodes[0].disk_stall_milliseconds >= 40_000).then_some(());
+    eventually("the node's own event is due too", has_lasted).await;
     expect(api, Type::NodeUnhealthy, &["has a stalled disk"]).await;
     let metrics = Connection::plain(node.process().metrics.unwrap()).await.call(&get("node", "/metrics")).await;
     let metrics = String::from_utf8(metrics.body).unwrap();
@@ -156,6 +157,7 @@ async fn hang_the_disk() {
 
     let _reader = fs::File::options().read(true).write(true).open(pipe).unwrap();
     receiver.expect("outage/", &["node.unhealthy", "node.unhealthy.resolved"]).await;
+    receiver.expect("node/", &[]).await;
     expect(api, Type::NodeUnhealthy, &[]).await;
 }
 

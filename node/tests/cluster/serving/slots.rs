@@ -4,7 +4,10 @@ use octelium_api::control::RemoveNodeRequest;
 use serde_json::{Value, json};
 
 use crate::{
-    fixtures::{nodes::voters, telemetry::sum},
+    fixtures::{
+        nodes::{outage::has_a_third, voters},
+        telemetry::sum,
+    },
     ports::free,
     support::{
         http::{Connection, get},
@@ -39,11 +42,6 @@ async fn assert_is_full(gateway: &Gateway, node: usize) {
         other = gateway.ask(&ask) => other,
     };
     assert_eq!((refused.short(), gateway.openai.calls()), ((429, "QUEUE_FULL"), before));
-}
-
-async fn has_a_third(gateway: &Gateway, node: usize) {
-    let file = gateway.nodes[node].process().data_dir.join("slots");
-    until("a part", async || (std::fs::read(&file).ok()?.get(8) == Some(&3)).then_some(())).await;
 }
 
 async fn three_for_an_hour() -> Gateway {
