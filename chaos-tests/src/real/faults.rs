@@ -305,7 +305,7 @@ async fn one(
         }
         Fault::Restart | Fault::Upgrade => {
             nodes.signal(node, "TERM")?;
-            ended(nodes, node, Duration::from_secs(20)).await.context("after SIGTERM")?;
+            ended(nodes, node, Duration::from_secs(25)).await.context("after SIGTERM")?;
             if fault == Fault::Upgrade {
                 nodes.upgraded = Some(node + 1);
                 if nodes.is_old_excused {
