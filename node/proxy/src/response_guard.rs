@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use octelium_http::{Body, BodyError, Observe, Response, Source, TimeLimit, memory::Pressure};
+use octelium_http::{Body, BodyError, Observe, Response, Source, TimeLimit};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{
@@ -287,10 +287,7 @@ impl Source for Guarded {
         if self.is_timed_out(cx) {
             return Err(BodyError::Timeout);
         }
-        if Pressure::RefuseLarge.is_reached()
-            && let Some(rejection) =
-                self.stall.check(&self.exchange.request, self.summary.body_bytes, self.body.length())
-        {
+        if let Some(rejection) = self.stall.check(&self.exchange.request, self.summary.body_bytes, self.body.length()) {
             return Err(BodyError::Interrupted(self.exchange.outcome.rejection.insert(rejection).code));
         }
         self.body.poll_progress(cx).inspect_err(|error| self.record_error(*error))

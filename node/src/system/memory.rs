@@ -11,7 +11,7 @@ use std::{
 
 use octelium_actors::cache::Store;
 use octelium_http::memory::{self, Pressure};
-use octelium_proxy::inbound::body;
+use octelium_proxy::inbound::{body, shed};
 use parking_lot::Mutex;
 
 use self::sockets::Sockets;
@@ -19,6 +19,7 @@ pub use self::usage::Usage;
 use super::allocator;
 use crate::config::Config;
 
+const LAST_STEP_PERCENT: u64 = 90;
 /// A step ends this many percentage points below where it begins.
 const HYSTERESIS_PERCENT: u64 = 5;
 /// How fast memory is assumed to fill. The next reading comes before it could be full.
@@ -69,9 +70,12 @@ struct Monitor {
 
 impl Monitor {
     fn check(&mut self) {
+        let slow_readers = shed::slow_readers();
         let in_sockets = self.sockets.bytes(usage().limit);
         let usage = Usage::read(Path::new("/"), self.bytes_max, in_sockets);
         *LATEST.lock() = usage;
+        let last_step = ((usage.used + usage.available) * LAST_STEP_PERCENT).div_ceil(100);
+        shed::limit_slow_readers(slow_readers, last_step.saturating_sub(usage.used));
         let pressure = pressure_at(usage.percent(), Pressure::current());
         if pressure.publish() != pressure {
             announce(pressure, usage);
@@ -89,7 +93,7 @@ impl Monitor {
 }
 
 fn pressure_at(percent: u64, before: Pressure) -> Pressure {
-    let steps = [(90, Pressure::EndLarge), (80, Pressure::RefuseLarge), (70, Pressure::ShrinkCaches)];
+    let steps = [(LAST_STEP_PERCENT, Pressure::EndLarge), (80, Pressure::RefuseLarge), (70, Pressure::ShrinkCaches)];
     let holds = |&(from, step): &(u64, Pressure)| percent >= from - if step <= before { HYSTERESIS_PERCENT } else { 0 };
     steps.into_iter().find(holds).map_or(Pressure::None, |(_, step)| step)
 }

@@ -22,7 +22,11 @@ use crate::{
 const UNDECLARED_BYTES_MAX: u64 = 32 << 10;
 /// How long callers that read nothing may keep the memory for which others are refused.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// What a slow reader is assumed to hold until it is measured.
+const SLOW_READER_BYTES: u64 = 1 << 20;
 
+static SLOW_READERS: AtomicU64 = AtomicU64::new(0);
+static SLOW_READERS_MAX: AtomicU64 = AtomicU64::new(u64::MAX);
 static COUNT: AtomicU64 = AtomicU64::new(0);
 
 /// The requests that were refused or ended here.
@@ -60,20 +64,54 @@ pub(crate) fn download(request: &Request, response: &Response) -> Option<Rejecti
     (is_download && response.body.length().is_some_and(is_large)).then(|| refusal("the response is large"))
 }
 
-/// How much a response had sent when it last waited for its caller under pressure, and since when.
+/// The large responses in flight that have had to wait for their callers, and so have filled their buffers.
+pub fn slow_readers() -> u64 {
+    SLOW_READERS.load(Relaxed)
+}
+
+/// Leaves `bytes` to further slow readers than those that a reading of the memory has `seen`. A burst of them would fill it
+/// before the next reading.
+pub fn limit_slow_readers(seen: u64, bytes: u64) {
+    SLOW_READERS_MAX.store(seen + bytes.div_ceil(SLOW_READER_BYTES), Relaxed);
+}
+
+/// The waits of a response for its caller.
 #[derive(Default)]
-pub(crate) struct Stall(Option<(u64, Instant)>);
+pub(crate) struct Stall {
+    /// How much it had sent when it last waited under pressure, and since when.
+    last: Option<(u64, Instant)>,
+    is_slow_reader: bool,
+}
 
 impl Stall {
     /// Whether to end a response that waits for its caller, after `sent` bytes and with `left` to go.
-    #[cold]
     pub(crate) fn check(&mut self, request: &Request, sent: u64, left: Option<u64>) -> Option<Rejection> {
-        self.0.take_if(|(before, _)| *before != sent);
-        let (_, since) = self.0.get_or_insert_with(|| (sent, Instant::now()));
+        request.route.as_ref()?;
         // A model's answer fills buffers slowly, and would have to be paid for again.
         let has_much_left = !request.protocol.is_llm() && left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
-        let ends = since.elapsed() >= STALL_TIMEOUT || has_much_left && Pressure::EndLarge.is_reached();
-        (request.route.is_some() && ends).then(|| refusal("the caller reads the response too slowly"))
+        let lacks_room = has_much_left && (Pressure::EndLarge.is_reached() || !self.admit());
+        let ends = lacks_room || Pressure::RefuseLarge.is_reached() && self.is_timed_out(sent);
+        ends.then(|| refusal("the caller reads the response too slowly"))
+    }
+
+    fn admit(&mut self) -> bool {
+        std::mem::replace(&mut self.is_slow_reader, true)
+            || SLOW_READERS.fetch_add(1, Relaxed) < SLOW_READERS_MAX.load(Relaxed)
+    }
+
+    fn is_timed_out(&mut self, sent: u64) -> bool {
+        self.last.take_if(|(before, _)| *before != sent);
+        let (_, since) = self.last.get_or_insert_with(|| (sent, Instant::now()));
+        since.elapsed() >= STALL_TIMEOUT
+    }
+}
+
+impl Drop for Stall {
+    #[inline]
+    fn drop(&mut self) {
+        if self.is_slow_reader {
+            SLOW_READERS.fetch_sub(1, Relaxed);
+        }
     }
 }
 
