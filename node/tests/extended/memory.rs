@@ -113,7 +113,6 @@ async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
     .map(|(call, count)| (Arc::<[u8]>::from(call.token(&stage.token).bytes()), count, Arc::<AtomicUsize>::default()));
     let mut callers = JoinSet::new();
     let (start, mut peak, mut slowest) = (Instant::now(), 0, Duration::ZERO);
-    // The second half finds the node full.
     for half in [LOAD_FOR / 2, LOAD_FOR] {
         for (request, count, refused) in &kinds {
             for _ in 0..count / 2 {
@@ -128,6 +127,16 @@ async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+    // The node has ended a part of each burst, perhaps so many that it needn't refuse.
+    let mut readers = Vec::new();
+    until("refusals of large downloads", async || {
+        for _ in 0..16 {
+            readers.push(stage.slow_reader("/endless").await);
+        }
+        let head = stage.slow_reader("/1000000000").await.read_u128().await.ok()?.to_be_bytes();
+        (head.starts_with(b"TTP/1.1 503") && stats(&stage.api).await.entries < 16).then_some(())
+    })
+    .await;
     let refused = kinds.each_ref().map(|(.., refused)| refused.load(Relaxed));
     let errors = fs::read_to_string(stage.directory.path().join("errors")).unwrap();
     println!("peak {} MiB, refused {refused:?}, six small calls within {slowest:?}\n{errors}", peak >> 20);
@@ -135,8 +144,8 @@ async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
     assert!(refused[..2].iter().all(|count| *count > 0) && errors.contains("refuses large requests"));
     // Version 1 wouldn't kill for what is in sockets. A burst may fill them for a moment.
     assert!(stage.gauge("used_bytes").await < LIMIT_BYTES);
-    assert!(stats(&stage.api).await.entries < 16);
 
+    drop(readers);
     callers.shutdown().await;
     until("the memory's return", async || (stage.gauge("used_bytes").await < LIMIT_BYTES / 2).then_some(())).await;
     until("a large prompt", async || (stage.call(chat(1 << 20)).await.status == 200).then_some(())).await;
