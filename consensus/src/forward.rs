@@ -298,7 +298,7 @@ impl Replica {
         self.confirm_once(Instant::now() + LEADER_WITHIN).await
     }
 
-    async fn confirm_once(&self, deadline: Instant) -> Result<u64, Error> {
+    pub(crate) async fn confirm_once(&self, deadline: Instant) -> Result<u64, Error> {
         let target = match self.linearize(deadline).await {
             Ok(result) => return result,
             Err(target) => target,

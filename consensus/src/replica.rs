@@ -45,6 +45,8 @@ use crate::{
 pub(crate) const IN_FLIGHT_MAX: usize = 256;
 /// So long the start of a node that is alone may take to lead itself.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
+/// A start at a new address tells the others at least this often.
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// A start that waits for others says so this often.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 /// Openraft takes a heartbeat whose answer needs longer than this interval for lost, and accepts changes only while a majority answered one
@@ -335,11 +337,21 @@ impl Replica {
         }
     }
 
+    fn has_moved(&self) -> bool {
+        let known = self.node(self.inner.node_id);
+        known.zip(self.inner.peers.as_ref()).is_some_and(|(known, peers)| known.addr != peers.address)
+    }
+
     async fn catch_up(&self) -> Result<(), Error> {
         let mut said = tokio::time::Instant::now();
         let mut pause = Duration::from_millis(50);
         loop {
-            match self.confirm_now().await {
+            // The leader's entries go to the old address until it has taken the new one, so a long wait for them is in vain.
+            let confirmed = match self.has_moved() {
+                true => self.confirm_once(tokio::time::Instant::now() + ANNOUNCE_EVERY).await,
+                false => self.confirm_now().await,
+            };
+            match confirmed {
                 Ok(_) => return Ok(()),
                 Err(Error::NotLeader | Error::Behind { .. } | Error::Unknown) => {}
                 Err(error) => return Err(error),

@@ -37,9 +37,11 @@ pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica, freshne
     }
     loop {
         sleep(AGAIN_AFTER).await;
+        // Nodes that still take this one for a copy look silent, and may stop doing so while they are asked.
+        let was_accepted = may_serve();
         let Ok(has_majority) = replica.reaches_majority().await else { continue };
         let patience = if has_majority { LEADER_WITHIN } else { MAJORITY_WITHIN };
-        if began.elapsed() >= patience && may_serve() {
+        if began.elapsed() >= patience && was_accepted && may_serve() {
             return;
         }
     }
