@@ -65,6 +65,7 @@ pub(super) async fn check(served: &Served) -> Result<()> {
             tokio::task::spawn_blocking(move || child.wait());
             bail!("`{program} check` didn't finish within {CHECK_WITHIN:?}");
         }
+        // The standard library has no wait for a child with a timeout.
         sleep(Duration::from_millis(20)).await;
     }
     let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await??;

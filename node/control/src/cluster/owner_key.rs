@@ -24,6 +24,7 @@ impl Control {
             if is_made || replica.is_leader() && Box::pin(self.ensure_owner_key()).await.is_ok() {
                 return;
             }
+            // The wait above now returns at once, so this paces a follower's checks and the leader's retries.
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
