@@ -3,7 +3,6 @@
 use std::{
     cell::Cell,
     convert::Infallible,
-    env,
     io::{self, ErrorKind},
     net::{Ipv4Addr, Ipv6Addr},
     process::{Command, Stdio},
@@ -45,17 +44,12 @@ const CONNECTIONS_MAX: usize = 32;
 pub fn is_at_hand() -> bool {
     let is_any_set = |names: &[&str]| names.iter().any(|name| config::variable(name).is_some());
     !is_any_set(&["SSH_CONNECTION", "SSH_TTY"])
-        && (matches!(env::consts::OS, "macos" | "windows") || is_any_set(&["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"]))
+        && (octelium_platform::HAS_DESKTOP || is_any_set(&["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"]))
 }
 
 /// The command lines to try: those of `$BROWSER`, in which `%s` stands for the URL, or else the system's.
 fn commands(chosen: Option<&str>, url: &str) -> Vec<Vec<String>> {
-    let system = match env::consts::OS {
-        "macos" => "open",
-        "windows" => "rundll32 url.dll,FileProtocolHandler",
-        _ => "xdg-open",
-    };
-    let lines = chosen.unwrap_or(system).split(if cfg!(windows) { ';' } else { ':' });
+    let lines = chosen.unwrap_or(octelium_platform::BROWSER).split(octelium_platform::LIST_SEPARATOR);
     let words = |line: &str| {
         let last = (!line.contains("%s")).then(|| url.to_owned());
         line.split_whitespace().map(|word| word.replace("%s", url)).chain(last).collect()
@@ -75,8 +69,7 @@ pub fn open(url: &str) -> anyhow::Result<()> {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Ctrl-C at a later prompt must not close the browser.
-        #[cfg(unix)]
-        std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        octelium_platform::in_own_group(&mut command);
         command.spawn().is_ok()
     };
     let lead = match commands(config::variable("BROWSER").as_deref(), url).iter().any(start) {

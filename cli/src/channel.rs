@@ -120,7 +120,6 @@ fn endpoint(uri: String, request_timeout: Duration) -> anyhow::Result<Endpoint> 
 }
 
 /// The same without TLS over a local process's socket. Who may open the socket is decided by the file's mode.
-#[cfg(unix)]
 fn socket(settings: &Settings, path: &Path, request_timeout: Duration) -> anyhow::Result<Channel> {
     let endpoint = endpoint(format!("http://{}", settings.host()), request_timeout)?;
     let path = path.to_owned();
@@ -128,18 +127,13 @@ fn socket(settings: &Settings, path: &Path, request_timeout: Duration) -> anyhow
         let path = path.clone();
         async move {
             let address = path.display().to_string();
-            match timeout(CONNECT_TIMEOUT, tokio::net::UnixStream::connect(&path)).await {
+            match timeout(CONNECT_TIMEOUT, octelium_platform::connect_unix(&path)).await {
                 Ok(Ok(stream)) => Ok(TokioIo::new(stream)),
                 Ok(Err(source)) => Err(Error::Tcp { address, source }),
                 Err(_) => Err(Error::Timeout { address }),
             }
         }
     })))
-}
-
-#[cfg(not(unix))]
-fn socket(_: &Settings, _: &Path, _: Duration) -> anyhow::Result<Channel> {
-    bail!("OCTELIUM_AUTH_PROXY_SOCKET: this system has no Unix sockets")
 }
 
 async fn connect(

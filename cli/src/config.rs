@@ -5,7 +5,7 @@ mod file;
 use std::{
     env,
     fs::File,
-    io::{self, Read},
+    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -203,42 +203,10 @@ pub fn read_token(path: &Path) -> anyhow::Result<String> {
 /// If it can't be read, or is readable by group or others.
 pub fn read_private(path: &Path) -> anyhow::Result<Vec<u8>> {
     let file = File::open(path)?;
-    check_private(&file)?;
-    read_bounded(file)
-}
-
-#[cfg(unix)]
-fn check_private(file: &File) -> anyhow::Result<()> {
-    use std::os::unix::fs::PermissionsExt;
-    let mode = file.metadata()?.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
+    if let Some(mode) = octelium_platform::shared_mode(&file.metadata()?.permissions()) {
         bail!("the file has mode {mode:04o}: others may read it; run `chmod 600` on it");
     }
-    Ok(())
-}
-
-#[cfg(not(unix))]
-fn check_private(_: &File) -> anyhow::Result<()> {
-    Ok(())
-}
-
-#[cfg(unix)]
-/// Creates a directory that only its owner may enter. An existing directory is not changed.
-///
-/// # Errors
-/// If it can't be created.
-pub fn make_private_directory(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-#[cfg(not(unix))]
-/// Creates a directory that only its owner may enter. An existing directory is not changed.
-///
-/// # Errors
-/// If it can't be created.
-pub fn make_private_directory(path: &Path) -> io::Result<()> {
-    std::fs::DirBuilder::new().recursive(true).create(path)
+    read_bounded(file)
 }
 
 /// # Errors
@@ -261,13 +229,14 @@ pub fn home(chosen: Option<&str>) -> anyhow::Result<Home> {
     if matches!(chosen, Some("mem" | "memory")) {
         return Ok(Home::Memory);
     }
+    let (profile, settings) = octelium_platform::SETTINGS;
     let path = match chosen {
         Some(path) => PathBuf::from(path),
         // The specification of these directories has relative paths ignored.
         None => match variable("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute()) {
             Some(path) => path.join("octelium"),
-            None => match variable("HOME") {
-                Some(path) => Path::new(&path).join(".config/octelium"),
+            None => match variable(profile) {
+                Some(path) => Path::new(&path).join(settings).join("octelium"),
                 None => {
                     return Err(UsageError("there is no home directory: give --homedir or OCTELIUM_HOME".into()).into());
                 }

@@ -52,20 +52,6 @@ pub async fn signalled(handles_interrupts: bool) -> i32 {
     };
     tokio::select! {
         () = interrupted => 130,
-        () = terminated() => 143,
+        () = octelium_platform::terminated() => 143,
     }
-}
-
-#[cfg(unix)]
-async fn terminated() {
-    use tokio::signal::unix::{SignalKind, signal};
-    match signal(SignalKind::terminate()) {
-        Ok(mut terminate) => drop(terminate.recv().await),
-        Err(_) => std::future::pending().await,
-    }
-}
-
-#[cfg(not(unix))]
-async fn terminated() {
-    std::future::pending().await
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     io::{self, Read, Write},
     path::Path,
     time::{Duration, SystemTime},
@@ -13,7 +13,7 @@ use octelium_api::auth::SessionToken;
 use prost::Message;
 use prost_types::Timestamp;
 
-use crate::config::{Home, make_private_directory};
+use crate::config::Home;
 
 /// How long to wait for another process's lock.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
@@ -104,9 +104,14 @@ pub async fn lock(home: &Home) -> anyhow::Result<LockedState> {
     let Home::Directory(directory) = home else {
         return Ok(LockedState { home: Home::Memory, state: State::default(), _lock: None });
     };
-    make_private_directory(directory).with_context(|| unwritable(directory))?;
+    octelium_platform::make_private_directory(directory).with_context(|| unwritable(directory))?;
     let path = directory.join("octelium.db.lock");
-    let lock = private_options().create(true).open(&path).with_context(|| unwritable(&path))?;
+    let lock = octelium_platform::private_file()
+        .write(true)
+        .truncate(false)
+        .create(true)
+        .open(&path)
+        .with_context(|| unwritable(&path))?;
     let deadline = tokio::time::Instant::now() + LOCK_WAIT;
     loop {
         match lock.try_lock() {
@@ -182,23 +187,10 @@ impl LockedState {
     }
 }
 
-#[cfg(unix)]
-fn private_options() -> fs::OpenOptions {
-    use std::os::unix::fs::OpenOptionsExt;
-    let mut options = File::options();
-    options.write(true).truncate(false).mode(0o600);
-    options
-}
-
-#[cfg(not(unix))]
-fn private_options() -> fs::OpenOptions {
-    let mut options = File::options();
-    options.write(true).truncate(false);
-    options
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn token() -> SessionToken {

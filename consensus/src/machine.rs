@@ -3,7 +3,7 @@
 //! In a program these are the real ones. A task of a simulated machine (`simulation.rs`) gets others, by which a run can be
 //! repeated; without the feature `simulation` there are none of these, and nothing is asked.
 
-use std::{fs, future::Future, io, sync::LazyLock};
+use std::{future::Future, io, sync::LazyLock};
 
 use tokio::task::JoinHandle;
 
@@ -45,7 +45,7 @@ pub fn boot_time_ns() -> u64 {
     if let Some(time) = crate::simulation::boot_time_ns() {
         return time;
     }
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let time = rustix::time::clock_gettime(octelium_platform::BOOT_CLOCK);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
     seconds.saturating_mul(1_000_000_000).saturating_add(u64::try_from(time.tv_nsec).unwrap_or_default())
 }
@@ -53,7 +53,7 @@ pub fn boot_time_ns() -> u64 {
 /// Tells this boot of this machine from all others, and so whether a stored [`boot_time_ns`] can be compared.
 pub fn boot_id() -> Option<[u8; 36]> {
     static ID: LazyLock<Option<[u8; 36]>> =
-        LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok()?.first_chunk().copied());
+        LazyLock::new(|| octelium_platform::boot_id()?.as_bytes().first_chunk().copied());
     #[cfg(feature = "simulation")]
     if let Some(machine) = Machine::current() {
         return machine.boot_id();

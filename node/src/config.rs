@@ -216,6 +216,7 @@ impl Settings {
         let admission = limits::admission(&self)?;
         let cluster = cluster::check(&self)?;
         let workers = match self.workers {
+            None if !octelium_platform::BALANCES_SHARED_PORTS => 1,
             None => std::thread::available_parallelism().map_or(1, usize::from),
             Some(n) if (1..=1024).contains(&n) => n,
             Some(n) => bail!("workers: {n} is not between 1 and 1024"),

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 33] = [
+const ROOMS: [(&str, &[&str]); 34] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog"]),
@@ -31,9 +31,10 @@ const ROOMS: [(&str, &[&str]); 33] = [
     ("api/llm", &["catalog", "json"]),
     ("api/mcp", &["json"]),
     ("api/openapi", &[]),
+    ("api/platform", &[]),
     ("api/routes", &["api"]),
     ("api/translate", &["llm"]),
-    ("api/tunnel", &[]),
+    ("api/tunnel", &["platform"]),
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them. The guards alone are also measured by themselves.
     ("chaos-tests/bench", &["consensus", "guard"]),
@@ -64,8 +65,8 @@ const ROOMS: [(&str, &[&str]); 33] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "files", "llm", "mcp", "openapi", "routes", "tunnel"]),
-    ("consensus", &["api"]),
+    ("cli", &["api", "files", "llm", "mcp", "openapi", "platform", "routes", "tunnel"]),
+    ("consensus", &["api", "platform"]),
     ("k8s", &["api", "consensus", "control", "routes"]),
     (
         "node",
@@ -82,6 +83,7 @@ const ROOMS: [(&str, &[&str]); 33] = [
             "llm",
             "login",
             "openapi",
+            "platform",
             "policy",
             "portal",
             "proxy",
@@ -114,6 +116,7 @@ const ROOMS: [(&str, &[&str]); 33] = [
             "llm",
             "mcp",
             "openapi",
+            "platform",
             "plugins",
             "policy",
             "records",

@@ -201,13 +201,8 @@ fn prepare(socket: &UdpSocket) -> io::Result<UdpSocketState> {
     SockRef::from(socket).set_send_buffer_size(SOCKET_BUFFER_BYTES).ok();
     let state = UdpSocketState::new(socket.into())?;
     // That has forbidden fragmentation, for QUIC's sake. The tunnel's MTU is fixed, and must pass a narrower path too,
-    // such as another VPN. One of the two fails, by the socket's version of IP.
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery};
-        sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT).ok();
-        sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT).ok();
-    }
+    // such as another VPN.
+    octelium_platform::allow_fragments(socket);
     Ok(state)
 }
 

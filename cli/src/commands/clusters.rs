@@ -266,7 +266,7 @@ fn save(home: &Path, path: &Path, document: &Document) -> anyhow::Result<()> {
     if has_comments(path) {
         output::note("the comments in config.yaml are not kept");
     }
-    config::make_private_directory(home).with_context(|| home.display().to_string())?;
+    octelium_platform::make_private_directory(home).with_context(|| home.display().to_string())?;
     // What a link leads to is replaced, not the link.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut file = PrivateFile::begin(&path, true)?;

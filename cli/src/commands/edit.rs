@@ -6,7 +6,6 @@ use std::{
     fs,
     io::Write,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, SystemTime},
 };
 
@@ -34,8 +33,6 @@ use crate::{
     targets::Words,
 };
 
-/// The editor if neither VISUAL nor EDITOR is set.
-const EDITOR: &str = "vi";
 /// For this time after the editor is closed, an interrupt is still attributed to the editor.
 const INTERRUPTS_OVER: Duration = Duration::from_millis(20);
 
@@ -64,7 +61,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         Ok(before) => before,
         Err(error) => return Err(names::with_hint(cluster, kind, &name, error).await),
     };
-    outlive_interrupts()?;
+    // Ctrl-C is for the editor: it must not end this program, which would forget the text.
+    let _handler = octelium_platform::outlive_interrupts()?;
     let mut file = Draft::new(kind, before.name())?;
     match Box::pin(edit(cluster, &editor, &before, &mut file)).await {
         Ok(sentence) => Ok(output::result(&sentence)?),
@@ -210,35 +208,15 @@ fn report(called: &str, answer: ApplyResponse, kind: Kind) -> anyhow::Result<Str
 fn editor() -> Result<String, UsageError> {
     match config::variable("VISUAL").or_else(|| config::variable("EDITOR")) {
         Some(editor) => Ok(editor),
-        None if prompt::possible() => Ok(EDITOR.to_owned()),
+        None if prompt::possible() => Ok(octelium_platform::EDITOR.to_owned()),
         None => Err(UsageError("no editor: set VISUAL or EDITOR".into())),
     }
 }
 
-/// Ctrl-C is for the editor: it must not end this program, which would forget the text.
-#[cfg(unix)]
-fn outlive_interrupts() -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    // From the first registration on, the signal no longer ends the process.
-    signal(SignalKind::interrupt()).map(drop)
-}
-
-#[cfg(not(unix))]
-fn outlive_interrupts() -> std::io::Result<()> {
-    Ok(())
-}
-
 /// Waits until the editor is closed.
 fn open(editor: &str, path: &Path) -> anyhow::Result<()> {
-    let mut command = if cfg!(unix) {
-        // The variable may hold arguments, and is read as everywhere else.
-        let mut shell = Command::new("sh");
-        shell.arg("-c").arg(format!("{editor} \"$1\"")).arg("sh");
-        shell
-    } else {
-        Command::new(editor)
-    };
-    let status = command.arg(path).status().with_context(|| format!("editor `{editor}`"))?;
+    let status =
+        octelium_platform::editor_command(editor, path).status().with_context(|| format!("editor `{editor}`"))?;
     if !status.success() {
         bail!("the editor `{editor}` ended with {status}; nothing was changed");
     }

@@ -40,8 +40,8 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let text = match arguments.out {
         Some(format) => output::document(&value(&explanation, arguments.recursive), format)?,
         None => {
-            let terminal = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0);
-            let columns = terminal.map_or(COLUMNS_MAX, |size| usize::from(size.ws_col)).clamp(40, COLUMNS_MAX);
+            let terminal = terminal_size::terminal_size_of(io::stdout());
+            let columns = terminal.map_or(COLUMNS_MAX, |(width, _)| usize::from(width.0)).clamp(40, COLUMNS_MAX);
             text(&explanation, arguments.recursive, columns, output::coloured())
         }
     };

@@ -90,8 +90,8 @@ async fn live(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()
 
 /// What fits into the terminal, written over the last screen.
 fn screen(summary: &Summary) -> String {
-    let size = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
-    let (height, width): (usize, usize) = size.map_or((24, 80), |size| (size.ws_row.into(), size.ws_col.into()));
+    let size = terminal_size::terminal_size_of(io::stdout());
+    let (height, width): (usize, usize) = size.map_or((24, 80), |(width, height)| (height.0.into(), width.0.into()));
     let warnings = summary.warnings.iter().take(WARNINGS_SHOWN);
     let warnings: String = warnings.map(|warning| output::line(&[format!("warning: {warning}")])).collect();
     let wrapped: usize = warnings.lines().map(|line| line.len() / width + 1).sum();

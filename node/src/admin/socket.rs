@@ -7,10 +7,7 @@
 use std::{
     fs::{File, TryLockError},
     io::Write,
-    os::{
-        fd::{AsRawFd, OwnedFd},
-        unix::net::UnixListener as StdListener,
-    },
+    os::{fd::OwnedFd, unix::net::UnixListener as StdListener},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -138,13 +135,12 @@ pub struct AdminSocket {
 
 impl Drop for AdminSocket {
     fn drop(&mut self) {
-        std::fs::remove_file(short(&self.directory)).ok(); // a leftover is replaced by the next start
+        short(&self.directory).and_then(std::fs::remove_file).ok(); // a leftover is replaced by the next start
     }
 }
 
-/// A short path to the socket, however long the directory's is: the system allows 107 bytes.
-fn short(directory: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}/{NAME}", directory.as_raw_fd()))
+fn short(directory: &File) -> std::io::Result<PathBuf> {
+    Ok(octelium_platform::short_path(directory)?.join(NAME))
 }
 
 impl AdminSocket {
@@ -172,15 +168,15 @@ impl AdminSocket {
 }
 
 fn listen(directory: &File) -> std::io::Result<UnixListener> {
-    let path = short(directory);
+    let path = short(directory)?;
     std::fs::remove_file(&path).or_else(|error| match error.kind() {
         std::io::ErrorKind::NotFound => Ok(()),
         _ => Err(error),
     })?;
     let socket = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::STREAM, None)?;
-    // Before there is a file, so that it never has another mode.
-    rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
-    socket.bind(&socket2::SockAddr::unix(path)?)?;
+    socket.bind(&socket2::SockAddr::unix(&path)?)?;
+    // Nobody can connect before it listens.
+    rustix::fs::chmod(&path, Mode::RUSR | Mode::WUSR)?;
     socket.listen(i32::try_from(CALLS_MAX).unwrap_or(i32::MAX))?;
     socket.set_nonblocking(true)?;
     UnixListener::from_std(StdListener::from(OwnedFd::from(socket)))
@@ -264,6 +260,7 @@ async fn answer(served: &Arc<Served>, pod: Option<&Pod>, request: Request, by: &
             Box::pin(pod()?.recover(served)).await.map(|()| Response::Recovering)
         }
         Request::Restart => {
+            ensure!(octelium_platform::CAN_HAND_OVER, "a node can restart only on Linux: stop it and start it");
             ensure!(
                 handover::is_possible(),
                 "only a node of `octelium-node start` can restart. A quickstart has its demo upstreams in the same process: stop it \
@@ -319,7 +316,7 @@ async fn wait_until(within: Duration, holds: impl Fn() -> bool) {
 async fn call(data_dir: &Path, request: &Request) -> Result<Response> {
     let exchange = async {
         let directory = File::open(data_dir)?;
-        let stream = UnixStream::connect(short(&directory)).await?;
+        let stream = UnixStream::connect(short(&directory)?).await?;
         let (reading, mut writing) = stream.into_split();
         let mut line = Zeroizing::new(serde_json::to_vec(request)?);
         line.push(b'\n');
@@ -402,7 +399,7 @@ pub enum RestartUnavailable {
 pub async fn restart(data_dir: &Path, checked: impl Fn(&Path)) -> Result<String> {
     let no_node = |error| RestartUnavailable::NoNode(data_dir.to_owned(), error);
     let directory = File::open(data_dir).map_err(no_node)?;
-    let mut stream = UnixStream::connect(short(&directory)).await.map_err(no_node)?;
+    let mut stream = UnixStream::connect(short(&directory)?).await.map_err(no_node)?;
     stream.write_all(format!("{}\n", serde_json::to_string(&Request::Restart)?).as_bytes()).await?;
     // The node's own timeouts limit the wait.
     let mut lines = BufReader::new(stream.take(ANSWER_BYTES_MAX)).lines();

@@ -12,7 +12,7 @@ const OWN_PAGE_BYTES: usize = 1 << 20;
 /// makes 2 MiB resident, which doubles the heap of an idle node. Those that were touched before the call stay.
 pub fn refuse_huge_pages() {
     if std::env::var_os("MIMALLOC_ALLOW_THP").is_none() {
-        rustix::thread::disable_transparent_huge_pages(true).ok(); // where a sandbox forbids it, it only costs memory
+        octelium_platform::refuse_huge_pages();
     }
 }
 

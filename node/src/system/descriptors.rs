@@ -3,7 +3,6 @@
 
 use octelium_http1::PoolLimits;
 use octelium_proxy::inbound::admission::AdmissionLimits;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
 
@@ -19,15 +18,7 @@ const ENOUGH: usize = 1000;
 
 /// Raises the limit as far as it can be raised without privileges. Returns what it is then.
 pub fn raise() -> usize {
-    let mut limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        let highest = Rlimit { current: limit.maximum, maximum: limit.maximum };
-        match setrlimit(Resource::Nofile, highest) {
-            Ok(()) => limit = highest,
-            Err(error) => tracing::warn!(%error, "the limit of open files can't be raised"),
-        }
-    }
-    limit.current.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+    usize::try_from(octelium_platform::raise_open_files(u64::MAX)).unwrap_or(usize::MAX)
 }
 
 /// The limits of connections, lowered so that callers, the upstreams of their requests and idle connections to

@@ -16,10 +16,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use octelium_platform::{RECEIVE_DESCRIPTORS, is_listener};
 use parking_lot::Mutex;
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
-    recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 use serde::{Deserialize, Serialize};
 use socket2::Socket;
@@ -88,7 +88,7 @@ fn receive() -> io::Result<Vec<OwnedFd>> {
     loop {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(BATCH))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
-        if recvmsg(io::stdin(), &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?.bytes == 0 {
+        if recvmsg(io::stdin(), &mut [IoSliceMut::new(&mut [0])], &mut control, RECEIVE_DESCRIPTORS)?.bytes == 0 {
             return Ok(all);
         }
         for message in control.drain() {
@@ -172,7 +172,7 @@ pub fn take(address: SocketAddr) -> Inherited {
     with(|state| {
         let mut taken = Inherited::default();
         for (at, socket) in state.inherited.extract_if(.., |(at, _)| overlap(*at, address)) {
-            match socket.is_listener() {
+            match is_listener(&socket) {
                 Ok(true) if at == address => taken.listeners.push(socket),
                 Ok(false) if at.is_ipv4() == address.is_ipv4() => taken.connections.push(socket.into()),
                 _ => {}

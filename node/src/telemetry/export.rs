@@ -64,10 +64,7 @@ impl Exporter {
         let config = config.clone();
         own::export_to(&sources.telemetry);
         thread::Builder::new().name(own::EXPORTER_THREAD.into()).spawn(move || {
-            // Only Linux has a niceness for each thread.
-            if cfg!(target_os = "linux") {
-                rustix::process::nice(NICENESS).ok(); // exports work without it
-            }
+            octelium_platform::lower_thread_priority(NICENESS);
             let runtime = match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(ready.send(Err(error))),

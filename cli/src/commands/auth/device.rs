@@ -1,6 +1,6 @@
 //! Registering this machine as a Device.
 
-use std::{env, fs};
+use std::env;
 
 use aws_lc_rs::digest;
 use octelium_api::auth::{
@@ -46,15 +46,7 @@ pub async fn register(cluster: &mut Cluster) -> anyhow::Result<()> {
 
 /// Whether this machine has an ID. Most containers have none.
 pub fn is_identified() -> bool {
-    machine_id().is_some()
-}
-
-fn machine_id() -> Option<String> {
-    ["/etc/machine-id", "/var/lib/dbus/machine-id"].into_iter().map(read).find(|id| !id.is_empty())
-}
-
-fn read(path: &str) -> String {
-    fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default()
+    octelium_platform::machine_id().is_some()
 }
 
 /// What is told of this machine. What isn't known is left out.
@@ -65,8 +57,8 @@ fn info() -> Info {
         "windows" => OsType::Windows,
         _ => OsType::Unknown,
     };
-    let hostname = read("/proc/sys/kernel/hostname");
-    let id = machine_id().unwrap_or_else(|| hostname.clone());
+    let hostname = octelium_platform::host_name().unwrap_or_default();
+    let id = octelium_platform::machine_id().unwrap_or_else(|| hostname.clone());
     // machine-id(5) asks to keep it off the network. Octelium's own client sends the same hash, so both are one Device.
     let id = digest::digest(&digest::SHA256, id.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
     Info { os_type: os_type.into(), hostname, id, ..Default::default() }

@@ -192,7 +192,7 @@ async fn start(
         [("ca.pem", "the new CA", &prepared.ca_certificate), (ROOT_TOKEN, "root's new token", &prepared.root_token)];
     for (name, what, text) in files.into_iter().filter(|(.., text)| !text.is_empty()) {
         let Some(directory) = &directory else { break };
-        config::make_private_directory(directory).with_context(|| directory.display().to_string())?;
+        octelium_platform::make_private_directory(directory).with_context(|| directory.display().to_string())?;
         let path = directory.join(name);
         let mut file = PrivateFile::begin(&path, false)?;
         file.write(text.as_bytes())?;

@@ -107,15 +107,7 @@ async fn start(pools: &[Arc<Pool>], address: SocketAddr) -> anyhow::Result<()> {
 /// Returns how many connections fit. They get half of the descriptors, and the processes' pipes get the rest.
 fn raise_descriptor_limit() -> usize {
     let wanted = 2 * CONNECTIONS_MAX as u64;
-    #[cfg(unix)]
-    let wanted = {
-        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-        let limit = getrlimit(Resource::Nofile);
-        let [current, possible] = [limit.current, limit.maximum].map(|count| count.unwrap_or(wanted).min(wanted));
-        let raise = || setrlimit(Resource::Nofile, Rlimit { current: Some(possible), ..limit });
-        if current < possible && raise().is_ok() { possible } else { current }
-    };
-    wanted as usize / 2
+    octelium_platform::raise_open_files(wanted).min(wanted) as usize / 2
 }
 
 async fn accept(listener: TcpListener, endpoint: &Arc<Endpoint>, connections_max: usize) -> Infallible {

@@ -46,7 +46,7 @@ fn cork(io: &Downstream) {
     let stream: &dyn Any = &**io.get_ref();
     let below_tls = || Some(stream.downcast_ref::<TlsStream<Rewind<TcpStream>>>()?.get_ref().0.get_ref());
     if let Some(socket) = stream.downcast_ref::<TcpStream>().or_else(below_tls) {
-        SockRef::from(socket).set_tcp_cork(true).ok(); // without it, there is one more packet
+        octelium_platform::cork(&SockRef::from(socket));
     }
 }
 

@@ -57,7 +57,7 @@ impl Part {
             "level": Level::CURRENT.0,
             "os": std::env::consts::OS,
             "architecture": std::env::consts::ARCH,
-            "kernel": std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim(),
+            "kernel": octelium_platform::kernel_release().unwrap_or_default(),
             "cores": std::thread::available_parallelism().map_or(0, usize::from),
             "waitsFor": sources.map_or_else(|| served.startup.text(), |it| it.unready().unwrap_or_default().to_owned()),
             "appliedIndex": served.replica.get().map(|replica| replica.state().index()),

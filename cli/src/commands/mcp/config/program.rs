@@ -51,7 +51,7 @@ impl Program {
             ensure!(!words[0].contains(['"', '\'']), "`command` has quotes; move its arguments to `args`");
             words = words[0].split_whitespace().chain(words[1..].iter().copied()).collect();
         }
-        if cfg!(unix) && matches!(words[..], ["cmd" | "cmd.exe", "/c" | "/C", _, ..]) {
+        if !octelium_platform::HAS_CMD && matches!(words[..], ["cmd" | "cmd.exe", "/c" | "/C", _, ..]) {
             words.drain(..2);
         }
         Ok(Self { words: words.into_iter().map(expand).collect::<Result<_>>()?, variables, directory })

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     env,
     ffi::{OsStr, OsString},
-    fs::DirBuilder,
     path::{Path, PathBuf},
 };
 
@@ -150,19 +149,14 @@ fn has(text: &OsStr, placeholder: &str) -> bool {
 }
 
 fn temporary_directory() -> std::io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    #[cfg(unix)]
-    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
     // Short, because browsers put sockets there, whose paths have about 100 bytes at most.
-    builder.prefix("mcp-").tempdir()
+    octelium_platform::private_temporary_directory("mcp-")
 }
 
 fn user_directory(name: &str) -> Result<PathBuf> {
     let data = env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let data = data.or_else(|| Some(env::home_dir()?.join(".local/share"))).context("set HOME or XDG_DATA_HOME")?;
-    let (path, mut builder) = (data.join("octelium/mcp").join(name), DirBuilder::new());
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(&path).with_context(|| format!("can't create {}", path.display()))?;
+    let path = data.join("octelium/mcp").join(name);
+    octelium_platform::make_private_directory(&path).with_context(|| format!("can't create {}", path.display()))?;
     Ok(path)
 }

@@ -34,7 +34,6 @@ pub struct Process {
     input: ChildStdin,
     output: Stdout,
     temporary: Option<TempDir>,
-    #[cfg(unix)]
     _watchdog: Option<Child>,
 }
 
@@ -42,8 +41,7 @@ impl Process {
     pub fn spawn(launch: &Launch, caller: Caller) -> Result<Self> {
         let (mut command, temporary) = launch.command(caller)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        #[cfg(unix)]
-        command.process_group(0);
+        octelium_platform::in_own_group(command.as_std_mut());
         let mut child =
             command.spawn().with_context(|| format!("can't run {}", command.as_std().get_program().display()))?;
         let id = child.id().context("it has no ID")?;
@@ -51,7 +49,6 @@ impl Process {
             id,
             input: child.stdin.take().context("it has no stdin")?,
             output: Stdout::new(child.stdout.take().context("it has no stdout")?),
-            #[cfg(unix)]
             _watchdog: watchdog(id, temporary.as_ref()),
             child,
             temporary,
@@ -124,34 +121,23 @@ impl Process {
     pub async fn stop(mut self) {
         drop(self.input);
         if timeout(STOP_WITHIN, self.child.wait()).await.is_err() {
-            #[cfg(unix)]
-            signal(self.id, rustix::process::Signal::TERM);
+            octelium_platform::terminate_group(self.id);
             timeout(STOP_WITHIN, self.child.wait()).await.ok();
         }
-        #[cfg(unix)]
-        signal(self.id, rustix::process::Signal::KILL);
+        octelium_platform::kill_group(self.id);
         self.child.kill().await.ok();
         // A browser's profile has thousands of files.
         tokio::task::spawn_blocking(move || drop(self.temporary)).await.ok();
     }
 }
 
-#[cfg(unix)]
-fn signal(group: u32, signal: rustix::process::Signal) {
-    if let Some(group) = i32::try_from(group).ok().and_then(rustix::process::Pid::from_raw) {
-        // It fails if the whole group has ended already.
-        rustix::process::kill_process_group(group, signal).ok();
-    }
-}
-
 /// A shell in the server's process group, which does what [`Process::stop`] does if the bridge is killed: its input then
 /// ends. `PR_SET_PDEATHSIG` would reach only `npx`, and not the server that it has started.
-#[cfg(unix)]
 fn watchdog(group: u32, temporary: Option<&TempDir>) -> Option<Child> {
     const SCRIPT: &str = r#"trap '' HUP TERM; read -r _; sleep 2; kill 0; sleep 2; rm -rf -- "$@"; kill -9 0"#;
-    let mut shell = tokio::process::Command::new("/bin/sh");
-    shell.args(["-c", SCRIPT, "watchdog"]).args(temporary.map(TempDir::path)).env_clear();
-    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(group.try_into().ok()?);
+    let mut shell = tokio::process::Command::from(octelium_platform::script_in_group(group, SCRIPT)?);
+    shell.arg("watchdog").args(temporary.map(TempDir::path)).env_clear();
+    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     shell.spawn().ok()
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use octelium_policy::BoundedMap;
-use socket2::{Domain, SockRef, Socket, Type};
+use socket2::{Domain, SockRef};
 use tokio::net::TcpStream;
 
 /// What a socket queues beyond the bytes that are on their way. So it limits no transfer's speed, however long the path.
@@ -21,8 +21,6 @@ const NEAR_ROUND_TRIP: Duration = Duration::from_millis(1);
 /// How long a quick handshake counts. A slow one proves nothing, since the worker may have been busy.
 const NEAR_FOR: Duration = Duration::from_secs(120);
 const NEAR_ADDRESSES_MAX: usize = 1024;
-/// Its `io::ErrorKind` isn't stable yet.
-const EINPROGRESS: i32 = 115;
 
 thread_local! {
     /// The last quick handshake with each address.
@@ -31,12 +29,12 @@ thread_local! {
 
 /// Bounds what a socket queues for a peer that doesn't read. Accepted connections inherit it from the listening socket.
 pub fn limit_unsent<'s>(socket: impl Into<SockRef<'s>>) {
-    socket.into().set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok(); // where a sandbox lacks it, it only costs memory
+    octelium_platform::limit_unsent(&socket.into(), UNSENT_BYTES_MAX);
 }
 
 /// Opens a connection with bounded buffers.
 pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
+    let socket = octelium_platform::tcp_socket(Domain::for_address(address))?;
     limit_unsent(&socket);
     let began = Instant::now();
     let was_near = NEAR.with_borrow(|near| near.get(&address.ip()).is_some_and(|seen| began - *seen < NEAR_FOR));
@@ -45,7 +43,7 @@ pub(super) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         socket.set_recv_buffer_size(NEAR_RECEIVE_BYTES)?;
     }
     match socket.connect(&address.into()) {
-        Err(error) if error.raw_os_error() != Some(EINPROGRESS) => return Err(error),
+        Err(error) if !octelium_platform::is_in_progress(&error) => return Err(error),
         _ => {}
     }
     // Within one machine the handshake is over by now, however busy it is.
