@@ -52,3 +52,21 @@ jobs:
       - name: Pack the cache
         if: steps.cache.outputs.cache-hit != 'true'
         run: sudo tar -cf ~/octelium-ci.tar --numeric-owner --remove-files -C /var/cache octelium-ci
+
+  # The tests need Linux, so this only keeps the other systems compiling.
+  check:
+    strategy:
+      matrix:
+        include:
+          - {runner: macos-15, packages: -p octelium-node -p octelium-cli}
+          - {runner: windows-2025, packages: -p octelium-cli}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    env:
+      AWS_LC_SYS_PREBUILT_NASM: "1"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal
+      - run: cargo check --locked ${{ matrix.packages }}

@@ -53,7 +53,7 @@ jobs:
       - name: Build the clients
         if: runner.os == 'Windows'
         env:
-          # The runner has no NASM.
+          # Otherwise AWS-LC needs NASM.
           AWS_LC_SYS_PREBUILT_NASM: "1"
         run: |
           cargo install --locked --no-track --root target/stage --path cli

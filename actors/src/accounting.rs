@@ -225,7 +225,7 @@ async fn recover(replica: &Replica, directory: &Path, former: u64) {
     if !recovery.is_complete {
         tracing::warn!(
             "the journal of budgets may lack its end, so the last calls before this start may be uncharged. If a ceiling \
-             still shows money as held, free it with `octeliumctl ratelimit release`"
+             still shows money as held, free it with `octeliumctl release ratelimits`"
         );
     }
     journal::remove(directory, former).await;

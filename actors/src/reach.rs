@@ -7,7 +7,7 @@ use std::{cell::OnceCell, rc::Rc, sync::Arc, time::Instant};
 
 use hashbrown::HashMap;
 use octelium_api::{core::service::spec::Mode, name::API_SERVICE};
-use octelium_policy::{Context, Effect, Grpc, Outlook, OwnedRequest, Policy, Sifted, Subject, Unknown};
+use octelium_policy::{Context, Effect, Grpc, Outlook, OwnedRequest, Policy, Sifted, Subject, Unknown, Value};
 
 use crate::{
     context_of,
@@ -54,6 +54,7 @@ struct Target {
 pub struct Caller {
     /// Converted anew, since a view would keep the values of all Users.
     subjects: Option<(Resource, ResourceList)>,
+    teams: Option<Value>,
     /// What is [unknown](Unknown::new) about them.
     part: Option<&'static str>,
     unknown_service: Unknown,
@@ -115,6 +116,7 @@ impl Reach {
         Caller {
             subjects: user
                 .map(|it| (Resource::new(it.user.stored().clone()), ResourceList::new(it.groups.stored().to_vec()))),
+            teams: user.map(|user| user.team_names.clone()),
             part,
             unknown_service: Unknown::new(parts.chain(part).collect()),
             sifted: vec![OnceCell::new(); self.policy_count],
@@ -227,7 +229,7 @@ impl Caller {
     fn within<'a>(&'a self, context: Context<'a>) -> Context<'a> {
         let (user, groups) =
             self.subjects.as_ref().map(|(user, groups)| (user as &dyn Subject, groups as &dyn Subject)).unzip();
-        Context { user, groups, ..context }
+        Context { user, groups, teams: self.teams.as_ref().map(|teams| teams as &dyn Subject), ..context }
     }
 
     fn sift(&self, policy: &Policy) -> Sifted {

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use octelium_api::{Kind, team};
+use octelium_api::{Kind, Object, long_form, team};
 use octelium_consensus::Stored;
 use octelium_policy::{Context, Request, Subject, Value};
 
@@ -29,6 +29,7 @@ pub fn context_of<'a>(
         session: session.map(|session| subject(&session.session)),
         user: session.map(|session| subject(&session.user.user)),
         groups: session.map(|session| subject(&session.user.groups)),
+        teams: session.map(|session| subject(&session.user.team_names)),
         device: session.and_then(|session| session.device.as_ref()).map(|device| subject(&device.device)),
         claims: Some(session.and_then(|session| session.bearer.as_ref()).map_or(&*NO_CLAIMS, |bearer| &bearer.claims)),
         service: Some(&route.service),
@@ -43,7 +44,7 @@ pub fn context_of<'a>(
 pub struct Resource {
     stored: Arc<Stored>,
     value: OnceLock<Value>,
-    /// What other teams see of it. Few ever need that, so it is boxed.
+    /// What other teams see of it, which for a Service or Namespace is its outline. Few ever need that, so it is boxed.
     abridged: OnceLock<Box<Value>>,
     /// The [digests](crate::versions) of the route or the Session's entry that holds it.
     pub(crate) digests: OnceLock<[u32; 3]>,
@@ -64,6 +65,23 @@ impl Resource {
 impl Subject for Resource {
     fn value(&self) -> &Value {
         self.value.get_or_init(|| Value::from_object(&self.stored.object))
+    }
+
+    fn outline(&self) -> &Value {
+        let object = &self.stored.object;
+        let spec = match object {
+            Object::Service(service) => service.spec.as_ref(),
+            Object::Namespace(_) => None,
+            _ => return self.value(),
+        };
+        self.abridged
+            .get_or_init(|| {
+                let member =
+                    |outer: &'static str, inner: &str, text: &str| (outer, Value::map([(inner, Value::string(text))]));
+                let mode = spec.map(|spec| member("spec", "mode", long_form::mode(spec).as_str_name()));
+                Box::new(Value::map([member("metadata", "name", object.name())].into_iter().chain(mode)))
+            })
+            .as_ref()
     }
 
     fn value_for(&self, team: &str) -> &Value {
@@ -110,6 +128,12 @@ impl Subject for ResourceList {
     fn value_for(&self, _: &str) -> &Value {
         self.abridged.get_or_init(|| Box::new(self.value().abridged())).as_ref()
     }
+}
+
+/// `ctx.teams` of a User in these Namespaces. A suspended team gives its members nothing.
+pub fn team_names<'a>(namespaces: impl IntoIterator<Item = &'a Arc<Stored>>) -> Value {
+    let teams = namespaces.into_iter().filter_map(|namespace| team::Team::of(&namespace.object));
+    Value::list(teams.filter(|team| !team.is_locked).map(|team| Value::string(team.name)).collect())
 }
 
 /// A connected Session as `ctx.upstream`.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use octelium_consensus::Stored;
-use octelium_policy::{Policy, digest};
+use octelium_policy::{Policy, Value, digest};
 
 use crate::{router::Route, sessions::SessionEntry, subject::Resource};
 
@@ -33,7 +33,11 @@ pub fn of(route: &Route, session: Option<&SessionEntry>) -> u128 {
                 entry.credential.expires_unix.unwrap_or_default(),
             ];
             let ends = digest([ends.map(i64::to_le_bytes).as_flattened()]);
-            [rules, versions(user), versions(own.map(Resource::stored)).wrapping_add(ends)]
+            [
+                rules,
+                versions(user).wrapping_add(teams(&entry.user.team_names)),
+                versions(own.map(Resource::stored)).wrapping_add(ends),
+            ]
         })
     });
     [of_route.wrapping_add(of_caller), service, user, session]
@@ -48,6 +52,13 @@ pub fn differences(one: u128, other: u128) -> [Option<&'static str>; 4] {
 
 fn rules(policies: &[Arc<Policy>]) -> u32 {
     policies.iter().fold(0, |sum, policy| sum.wrapping_add(policy.digest()))
+}
+
+fn teams(names: &Value) -> u32 {
+    match names {
+        Value::List(list) if !list.is_empty() => digest([names.to_json().to_string().as_bytes()]),
+        _ => 0,
+    }
 }
 
 fn versions<'a>(resources: impl Iterator<Item = &'a Arc<Stored>>) -> u32 {

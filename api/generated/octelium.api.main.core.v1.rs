@@ -795,14 +795,14 @@ pub struct Service {
 }
 /// Nested message and enum types in `Service`.
 pub mod service {
-    /// Protocol, exposure, upstream and Policies of a Service. At least one of `config` and `dynamicConfig` is needed.
+    /// Protocol, exposure, upstream and Policies of a Service. It needs `upstream`, `routes`, `config` or `dynamicConfig`.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Spec {
         /// Port that callers connect to, 1 to 65535 without 49094 and 49095, which health checks use. Default: the
         /// upstream's port, or what the mode implies.
         #[prost(uint32, tag = "1")]
         pub port: u32,
-        /// Protocol that the gateway speaks with callers. Required.
+        /// Protocol that the gateway speaks with callers. Default: HTTP with `upstream` or `routes`.
         #[prost(enumeration = "spec::Mode", tag = "2")]
         pub mode: i32,
         /// Policies for every request to the Service. Without any that allows, nobody is let in.
@@ -818,7 +818,7 @@ pub mod service {
         #[prost(bool, tag = "6")]
         pub is_tls: bool,
         /// Reachable through the public ingress without a tunnel; callers still have to log in. Modes HTTP, WEB, GRPC,
-        /// KUBERNETES, RDP_WEB, MCP and LLM only. Default: false.
+        /// KUBERNETES, RDP_WEB, MCP and LLM only. Default: false; true in the short form.
         #[prost(bool, tag = "7")]
         pub is_public: bool,
         /// Lets everybody in without a log-in. Needs `isPublic`, and mode HTTP, WEB, GRPC, MCP or LLM. Default: false.
@@ -849,9 +849,64 @@ pub mod service {
         /// Set if it stands for a route or an Ingress. It is then reached only at its listeners. Only Kubernetes' routes write it. Since level 12.
         #[prost(message, optional, tag = "10003")]
         pub route: ::core::option::Option<spec::Route>,
+        /// Where requests go: a URL, which may have a path. Implies `isPublic`. Since level 18.
+        #[prost(string, tag = "10004")]
+        pub upstream: ::prost::alloc::string::String,
+        /// Who may call the Service. Policies apply beside it. Since level 18.
+        #[prost(message, optional, tag = "10005")]
+        pub allow: ::core::option::Option<spec::Allow>,
+        /// Upstreams and callers by path. The longest match wins. Implies `isPublic`. At most 64. Since level 18.
+        #[prost(message, repeated, tag = "10006")]
+        pub routes: ::prost::alloc::vec::Vec<spec::PathRoute>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
+        /// Callers who are in any of these lists. An empty one admits nobody.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Allow {
+            /// Names of Groups. At most 64.
+            #[prost(string, repeated, tag = "1")]
+            pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Names or email addresses. At most 64.
+            #[prost(string, repeated, tag = "2")]
+            pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Names of teams. At most 64.
+            #[prost(string, repeated, tag = "3")]
+            pub teams: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        }
+        impl ::prost::Name for Allow {
+            const NAME: &'static str = "Allow";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.Allow".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.Allow".into()
+            }
+        }
+        /// The requests under a path.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct PathRoute {
+            /// A prefix of whole segments, like `/api`. At most 256 bytes. Required.
+            #[prost(string, tag = "1")]
+            pub path: ::prost::alloc::string::String,
+            /// A URL. Its path, even `/`, replaces the prefix. Default: the enclosing route's, or the Service's.
+            #[prost(string, tag = "2")]
+            pub upstream: ::prost::alloc::string::String,
+            /// Who alone may call it. Default: the callers of the enclosing route, or of the Service.
+            #[prost(message, optional, tag = "3")]
+            pub allow: ::core::option::Option<Allow>,
+        }
+        impl ::prost::Name for PathRoute {
+            const NAME: &'static str = "PathRoute";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.PathRoute".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.PathRoute".into()
+            }
+        }
         /// How callers prove who they are.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Authentication {
@@ -1574,6 +1629,9 @@ pub mod service {
                     /// Drops the caller's query wherever `replace` applies. Default: false. Since level 16.
                     #[prost(bool, tag = "10003")]
                     pub remove_query: bool,
+                    /// Keeps requests, redirects and cookies within the prefixes. Default: false. Since level 18.
+                    #[prost(bool, tag = "10004")]
+                    pub is_mount: bool,
                 }
                 impl ::prost::Name for Path {
                     const NAME: &'static str = "Path";
@@ -4009,6 +4067,9 @@ pub mod service {
                     pub forward_query: ::prost::alloc::vec::Vec<
                         ::prost::alloc::string::String,
                     >,
+                    /// Who alone may use it. Default: the Service's callers. Since level 18.
+                    #[prost(message, optional, tag = "13")]
+                    pub allow: ::core::option::Option<super::super::Allow>,
                 }
                 impl ::prost::Name for Server {
                     const NAME: &'static str = "Server";
@@ -6311,6 +6372,9 @@ pub mod service {
                     pub forward_headers: ::core::option::Option<
                         ::prost_types::ListValue,
                     >,
+                    /// Who alone may use it. Default: the Service's callers. Since level 18.
+                    #[prost(message, optional, tag = "11")]
+                    pub allow: ::core::option::Option<super::super::Allow>,
                 }
                 /// Nested message and enum types in `Provider`.
                 pub mod provider {
@@ -6659,6 +6723,9 @@ pub mod service {
                     /// Replaces `llm.retries`, unless it is 0. At most 8. Since level 17.
                     #[prost(uint32, tag = "11")]
                     pub retries: u32,
+                    /// Who alone may call it. Default: the Service's callers. Since level 18.
+                    #[prost(message, optional, tag = "12")]
+                    pub allow: ::core::option::Option<super::super::Allow>,
                 }
                 /// Nested message and enum types in `ModelRoute`.
                 pub mod model_route {
@@ -9520,7 +9587,7 @@ pub mod service {
         )]
         #[repr(i32)]
         pub enum Mode {
-            /// Not chosen; refused.
+            /// Not chosen; only for the short form.
             Unset = 0,
             /// Bytes of any protocol over TCP.
             Tcp = 1,

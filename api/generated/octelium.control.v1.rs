@@ -211,6 +211,9 @@ pub struct ListTeamMembersRequest {
     /// So many at most, up to 1 000; 0: 1 000.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
+    /// The name of a Group, in place of `team`. Its members have no `team`, `roles` or `groups`.
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListTeamMembersRequest {
     const NAME: &'static str = "ListTeamMembersRequest";
@@ -259,6 +262,12 @@ pub struct Membership {
     /// The User's: `active`, `disabled`, `locked` or `suspended`.
     #[prost(string, tag = "5")]
     pub standing: ::prost::alloc::string::String,
+    /// For a Group's member: an identity provider gives it the Group, at log-in or by SCIM.
+    #[prost(bool, tag = "6")]
+    pub is_from_provider: bool,
+    /// For a Group's member: its own `spec.groups` has the Group.
+    #[prost(bool, tag = "7")]
+    pub is_direct: bool,
 }
 impl ::prost::Name for Membership {
     const NAME: &'static str = "Membership";
@@ -2477,6 +2486,10 @@ pub struct ApplyRequest {
     /// Also changes and deletes resources that Kubernetes owns, and ends that ownership. Otherwise they are refused.
     #[prost(bool, tag = "6")]
     pub take_over: bool,
+    /// The file of each change's manifest, in the order of the changes, or `-` if it has no name. Such a change reports its `removals`, and
+    /// the caller's file becomes the writer of the whole resource. Any other change is the writer of only the fields that it changes.
+    #[prost(string, repeated, tag = "7")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for ApplyRequest {
     const NAME: &'static str = "ApplyRequest";
@@ -2613,7 +2626,7 @@ impl ::prost::Name for ApplyResponse {
         "/octelium.control.v1.ApplyResponse".into()
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Result {
     /// The resource's kind, such as `Service`.
     #[prost(string, tag = "1")]
@@ -2633,6 +2646,12 @@ pub struct Result {
     /// What was accepted and may not mean what it seems to, each with its place in the resource.
     #[prost(string, repeated, tag = "6")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// With `files`: what the manifest removes of each other writer.
+    #[prost(message, repeated, tag = "7")]
+    pub removals: ::prost::alloc::vec::Vec<Removal>,
+    /// In a dry run with `files`: the `expectedVersion` with which the change is made only if the manifest in `before` is still stored.
+    #[prost(string, tag = "8")]
+    pub expected_version: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Result`.
 pub mod result {
@@ -2694,6 +2713,38 @@ impl ::prost::Name for Result {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.Result".into()
+    }
+}
+/// The fields and list items of one writer that another's manifest removes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Removal {
+    /// At most 20, such as `spec.config.llm.providers\[openai\]`.
+    #[prost(string, repeated, tag = "1")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many more there are.
+    #[prost(uint32, tag = "2")]
+    pub omitted: u32,
+    /// Who wrote them, as the history names authors. Empty for the cluster itself.
+    #[prost(string, tag = "3")]
+    pub author: ::prost::alloc::string::String,
+    /// With what, such as `the console`. Any call can state that in the gRPC metadata `field-manager`.
+    #[prost(string, tag = "4")]
+    pub means: ::prost::alloc::string::String,
+    /// The manifest's file, if they are from one.
+    #[prost(string, tag = "5")]
+    pub file: ::prost::alloc::string::String,
+    /// When that writer last changed the resource. Absent if the writer is unknown.
+    #[prost(message, optional, tag = "6")]
+    pub written_at: ::core::option::Option<::prost_types::Timestamp>,
+}
+impl ::prost::Name for Removal {
+    const NAME: &'static str = "Removal";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Removal".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Removal".into()
     }
 }
 /// What is empty doesn't select.
@@ -5869,6 +5920,12 @@ pub mod restore_backup_request {
         /// As in ApplyRequest.
         #[prost(bool, tag = "4")]
         pub allow_lockout: bool,
+        /// Adds a quickstart's backup to this cluster, without its demos, keys and usage. Not with `prune`.
+        #[prost(bool, tag = "5")]
+        pub from_quickstart: bool,
+        /// With `fromQuickstart`: the name of the HUMAN User who becomes an administrator. It is created if it is missing.
+        #[prost(string, tag = "6")]
+        pub administrator: ::prost::alloc::string::String,
     }
     impl ::prost::Name for Begin {
         const NAME: &'static str = "Begin";

@@ -56,7 +56,7 @@ pub fn merge(parent: &Config, child: &Config) -> Config {
     merged
 }
 
-/// Takes from a parent what can't be mixed with its child's: a path with `replace`, and a redirect.
+/// Takes from a parent what can't be mixed with its child's: a path with `replace` or `isMount`, and a redirect.
 fn forget_replaced(parent: &mut Config, child: &Config) {
     let (inherited, own) = match (&mut parent.r#type, &child.r#type) {
         (Some(Type::Http(inherited)), Some(Type::Http(own))) => {
@@ -69,7 +69,7 @@ fn forget_replaced(parent: &mut Config, child: &Config) {
         _ => return,
     };
     let replaces = |path: &Path| !path.replace.is_empty();
-    inherited.take_if(|inherited| own.as_ref().is_some_and(|own| replaces(own) || replaces(inherited)));
+    inherited.take_if(|inherited| own.as_ref().is_some_and(|own| own.is_mount || replaces(own) || replaces(inherited)));
 }
 
 /// The effective configuration of this name: merged into its parent, if that exists.

@@ -2,8 +2,8 @@
 //! inherits nothing.
 
 use crate::{
-    Kind, Object,
-    core::{Budget, Namespace, namespace::spec::team::Members},
+    Kind, Object, allow,
+    core::{Budget, Namespace, Service, namespace::spec::team::Members},
     kubernetes, name,
     team::{self, Team},
 };
@@ -11,7 +11,7 @@ use crate::{
 /// The system label with the grantees that deletions have removed from a resource, oldest first: `User/sam Service/ai.default`.
 pub const ENDED: &str = "ended-grants";
 
-/// A kind, and a name in its stored form.
+/// A kind, and a name in its stored form or a User's address.
 pub type Grantee = (Kind, String);
 
 /// One such entry.
@@ -23,7 +23,7 @@ pub struct Grant {
     pub grantee: Grantee,
 }
 
-/// The grants of a Namespace or Budget.
+/// The grants of a Namespace, Budget or Service.
 pub fn of(object: &Object) -> Vec<Grant> {
     let mut all = Vec::new();
     let mut add = |list: &str, kind, name| all.push(Grant { list: list.to_owned(), grantee: (kind, name) });
@@ -40,6 +40,13 @@ pub fn of(object: &Object) -> Vec<Grant> {
         let dollars = |amount: &str| amount.parse::<f64>().unwrap_or_default();
         let raises = spec.exceptions.iter().filter(|it| dollars(&it.amount) >= dollars(&spec.per_user));
         raises.for_each(|exception| add("spec.exceptions", Kind::User, exception.user.clone()));
+    }
+    if let Object::Service(Service { spec: Some(spec), .. }) = object {
+        for (path, field) in allow::fields(spec) {
+            for (list, kind, names) in allow::lists(field) {
+                names.iter().for_each(|name| add(&format!("{path}.{list}"), kind, name.to_ascii_lowercase()));
+            }
+        }
     }
     all
 }
@@ -58,6 +65,17 @@ pub fn remove(object: &mut Object, (kind, name): &Grantee) {
             }
         }
         (Object::Budget(Budget { spec: Some(spec), .. }), Kind::User) => spec.exceptions.retain(|it| it.user != *name),
+        (Object::Service(Service { spec: Some(spec), .. }), _) => {
+            for field in allow::fields_mut(spec).into_iter().flatten() {
+                let list = match kind {
+                    Kind::Group => &mut field.groups,
+                    Kind::User => &mut field.users,
+                    Kind::Namespace => &mut field.teams,
+                    _ => return,
+                };
+                list.retain(|listed| !listed.eq_ignore_ascii_case(name));
+            }
+        }
         _ => {}
     }
 }

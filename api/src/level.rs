@@ -43,8 +43,10 @@ impl Level {
     pub const INGRESS: Self = Self(16);
     /// Exceptions to OpenAPI documents, thresholds of health checks, prices of media, and the formats of guards.
     pub const DIALECTS: Self = Self(17);
+    /// The short forms of Services.
+    pub const SHORT_FORMS: Self = Self(18);
     /// This program's level.
-    pub const CURRENT: Self = Self::DIALECTS;
+    pub const CURRENT: Self = Self::SHORT_FORMS;
 }
 
 impl fmt::Display for Level {

@@ -1,9 +1,11 @@
 //! The words that every room shares: resources, their wire, JSON and YAML forms, and the rules that need no other state.
 
+pub mod allow;
 pub mod amount;
 pub mod archive;
 pub mod backoff;
 pub mod budget;
+pub mod compose;
 pub mod config;
 pub mod container;
 pub mod descriptor;
@@ -11,6 +13,7 @@ pub mod diff;
 pub mod duration;
 #[cfg(feature = "explain")]
 pub mod explain;
+pub mod fields;
 pub mod forward_headers;
 pub mod grants;
 pub mod guard;

@@ -30,9 +30,9 @@ pub fn written_blocks(spec: &Spec) -> impl Iterator<Item = (String, &Llm)> {
     })
 }
 
-/// Whether a Service in the long form serves models.
+/// Whether a Service in either form serves models.
 pub fn is_served(spec: &Spec) -> bool {
-    spec.mode() == Mode::Llm || spec.config.as_ref().and_then(block).is_some()
+    crate::long_form::mode(spec) == Mode::Llm || spec.config.as_ref().and_then(block).is_some()
 }
 
 /// Whether a rule of `dynamicConfig` chooses the configuration of this name.

@@ -1,8 +1,16 @@
-//! Modes LLM and MCP are short forms of mode HTTP with `http.llm` and `http.mcp`. Validation and routing work on the long form.
+//! Expands the short forms of a Service. What was written is stored, and validation and routing work on the long form.
+//!
+//! First the short fields are [written out](written_out). Then modes LLM and MCP become `http.llm` and `http.mcp`, and providers
+//! become named configurations.
+
+mod defaults;
+pub mod routes;
+pub mod upstream;
 
 use std::borrow::Cow;
 
 use crate::{
+    allow,
     core::service::{
         Spec,
         spec::{Config, Mode, config::Type},
@@ -11,12 +19,76 @@ use crate::{
     validate::Violation,
 };
 
-/// The long form of a Service. Its mode stays.
-pub fn expanded(spec: &Spec) -> Cow<'_, Spec> {
-    if !matches!(spec.mode(), Mode::Llm | Mode::Mcp) && llm::providers::of(spec).is_empty() {
-        return Cow::Borrowed(spec);
+/// Whether a Service is written in the short form, which is public and has defaults of its own.
+pub fn is_short(spec: &Spec) -> bool {
+    !spec.upstream.is_empty() || !spec.routes.is_empty() || (spec.mode == 0 && has_block_with_allow(spec))
+}
+
+fn has_block_with_allow(spec: &Spec) -> bool {
+    match block(spec) {
+        Some(Type::Llm(llm)) => {
+            spec.allow.is_some()
+                || llm.providers.iter().any(|provider| provider.allow.is_some())
+                || llm.models.iter().any(|model| model.allow.is_some())
+        }
+        Some(Type::Mcp(mcp)) => spec.allow.is_some() || mcp.servers.iter().any(|server| server.allow.is_some()),
+        _ => false,
     }
-    let (mode, mut spec) = (spec.mode(), spec.clone());
+}
+
+fn block(spec: &Spec) -> Option<&Type> {
+    spec.config.as_ref()?.r#type.as_ref()
+}
+
+/// The mode of a Service in either form.
+pub fn mode(spec: &Spec) -> Mode {
+    match block(spec) {
+        _ if spec.mode != 0 || !is_short(spec) => spec.mode(),
+        Some(Type::Llm(_)) => Mode::Llm,
+        Some(Type::Mcp(_)) => Mode::Mcp,
+        _ => Mode::Http,
+    }
+}
+
+/// Whether a Service in either form is reachable without a tunnel.
+pub fn is_public(spec: &Spec) -> bool {
+    spec.is_public || is_short(spec)
+}
+
+/// A Service without its short fields. Its `llm` and `mcp` blocks stay where they are.
+pub fn written_out(spec: &Spec) -> Cow<'_, Spec> {
+    let mut long = if is_short(spec) { Cow::Owned(with_upstreams(spec)) } else { Cow::Borrowed(spec) };
+    allow::expand(spec, &mut long);
+    long
+}
+
+/// Writes out `upstream`, `routes` and the defaults of a short Service.
+fn with_upstreams(written: &Spec) -> Spec {
+    let mode = mode(written);
+    let mut long =
+        Spec { mode: mode.into(), is_public: true, upstream: String::new(), routes: Vec::new(), ..written.clone() };
+    let config = long.config.get_or_insert_default();
+    let is_http = !matches!(mode, Mode::Llm | Mode::Mcp);
+    match written.upstream.as_str() {
+        "" => {}
+        text if is_http => upstream::mount(config, "", text),
+        // The URL of a provider or an MCP server keeps its path.
+        text => upstream::set(config, &upstream::url(text)),
+    }
+    if is_http && let Some(http) = upstream::http_of(config) {
+        defaults::set(written, http);
+    }
+    routes::expand(written, &mut long);
+    long
+}
+
+/// The long form of a Service. Modes LLM and MCP stay its mode.
+pub fn expanded(written: &Spec) -> Cow<'_, Spec> {
+    let spec = written_out(written);
+    if !matches!(spec.mode(), Mode::Llm | Mode::Mcp) && llm::providers::of(&spec).is_empty() {
+        return spec;
+    }
+    let (mode, mut spec) = (spec.mode(), spec.into_owned());
     let named = spec.dynamic_config.iter_mut().flat_map(|dynamic| &mut dynamic.configs);
     spec.config.iter_mut().chain(named).for_each(|config| expand_block(mode, config));
     for provider in spec.config.iter_mut().flat_map(llm::providers::expand) {
@@ -53,6 +125,11 @@ pub fn written_path(mode: Mode, path: &str) -> String {
 /// The same for the violations of a Service, which is given as it was written.
 pub fn as_written(spec: &Spec, violations: &mut [Violation]) {
     for Violation { path, .. } in violations {
-        *path = written_path(spec.mode(), llm::providers::written_path(spec, path).as_ref().unwrap_or(path));
+        let short = match path.as_str() {
+            "spec.config.upstream.url" if !spec.upstream.is_empty() => Some("spec.upstream".to_owned()),
+            long => routes::written_path(spec, long).or_else(|| llm::providers::written_path(spec, long)),
+        };
+        let short = short.or_else(|| allow::written_path(spec, path));
+        *path = written_path(mode(spec), short.as_ref().unwrap_or(path));
     }
 }

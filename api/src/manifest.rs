@@ -11,11 +11,13 @@ use crate::{Kind, Object, control::PolicyTest, descriptor, text};
 
 mod alias;
 mod amounts;
+pub mod assignment;
 mod custom_resource;
 pub mod message;
 mod misplaced;
 mod read;
 mod scalar;
+mod short_form;
 mod source_map;
 mod times;
 mod tree;

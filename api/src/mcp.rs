@@ -19,9 +19,9 @@ pub fn block(config: &Config) -> Option<&Mcp> {
     }
 }
 
-/// Whether a Service in the long form serves the protocol.
+/// Whether a Service in either form serves the protocol.
 pub fn is_served(spec: &Spec) -> bool {
-    spec.mode() == Mode::Mcp || spec.config.as_ref().and_then(block).is_some()
+    crate::long_form::mode(spec) == Mode::Mcp || spec.config.as_ref().and_then(block).is_some()
 }
 
 /// Whether the URL of an upstream has a query. Only those of MCP servers can, since level 8.

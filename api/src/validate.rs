@@ -9,6 +9,7 @@ use crate::{Object, name};
 mod access;
 pub mod acme;
 pub mod affinity;
+mod allow;
 mod archive;
 mod budget;
 mod compression;
@@ -37,6 +38,7 @@ mod rewrite;
 mod route;
 mod secret;
 mod service;
+mod short_form;
 mod subrequests;
 mod supported;
 mod team;
@@ -46,6 +48,7 @@ mod upstream_auth;
 pub mod url;
 mod values;
 
+pub(crate) use headers::IDENTITY_GROUPS_MAX;
 pub use headers::{host, is_passed_header, is_reserved_in_routes};
 pub use identity::is_email;
 pub use references::{OnDelete, Reference, TextClass, names, references, text_class};
@@ -113,7 +116,10 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
             }
         }
         Object::Service(service) => {
-            if let Some(spec) = &service.spec {
+            if let Some(spec) = &service.spec
+                && short_form::check(spec, &mut report)
+                && allow::check(spec, &mut report)
+            {
                 let (expanded, earlier) = (crate::long_form::expanded(spec), report.list.len());
                 llm::providers::check(spec, &mut report);
                 // A faulty provider would be reported again, in terms of configurations that nobody wrote.
@@ -126,6 +132,12 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 subrequests::check(&expanded, &mut report);
                 timeouts::check_targets(&expanded, &mut report);
                 crate::long_form::as_written(spec, &mut report.list[earlier..]);
+                if !spec.routes.is_empty() {
+                    // Each route has inherited the faults of `spec.config`.
+                    let mut seen = std::collections::HashSet::new();
+                    report.list.retain(|violation| seen.insert(violation.to_string()));
+                }
+                let spec = &*crate::long_form::written_out(spec);
                 llm::check_blocks(spec, &mut report);
                 mcp::check_blocks(spec, &mut report);
                 container::count(spec, &mut report);

@@ -98,6 +98,11 @@ pub fn open(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Ch
     }
     let mut tls = client_config(settings)?;
     tls.alpn_protocols = vec![b"h2".to_vec()];
+    let public = (settings.ca_file.is_none() && !settings.insecure).then(|| {
+        let mut tls = tls.clone();
+        tls.alpn_protocols.push(octelium_tunnel::ALPN_PUBLIC_CA.to_vec());
+        TlsConnector::from(Arc::new(tls))
+    });
     let connector = TlsConnector::from(Arc::new(tls));
     let (address, host) = (settings.address.clone(), settings.host());
     let name = ServerName::try_from(host.clone()).context("the domain isn't a host name")?;
@@ -106,8 +111,17 @@ pub fn open(settings: &Settings, request_timeout: Duration) -> anyhow::Result<Ch
     let endpoint = endpoint(format!("https://{host}"), request_timeout)?;
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_| {
         let (connector, address, host, name) = (connector.clone(), address.clone(), host.clone(), name.clone());
-        let proxy = proxy.clone();
-        async move { connect(&connector, &address, proxy, host, name).await.map(TokioIo::new) }
+        let (proxy, public) = (proxy.clone(), public.clone());
+        async move {
+            if let Some(public) = public {
+                match connect(&public, &address, proxy.clone(), host.clone(), name.clone()).await {
+                    // The system may trust the cluster's own CA, and not that of ACME.
+                    Err(Error::Tls { .. }) => {}
+                    connected => return connected.map(TokioIo::new),
+                }
+            }
+            connect(&connector, &address, proxy, host, name).await.map(TokioIo::new)
+        }
     })))
 }
 

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use octelium_api::{Kind, Object, config::upstream_urls, container, core, login, meta, name, notifier};
+use octelium_api::{Kind, Object, config::upstream_urls, container, core, login, long_form, meta, name, notifier};
 use prost_types::Timestamp;
 
 use crate::{
@@ -117,7 +117,7 @@ impl Site {
             return octelium_api::route::hosts(spec);
         }
         let more = spec.hostnames.iter().map(|host| self.url_of(host));
-        [self.url(service, spec.is_public)].into_iter().chain(more).collect::<Vec<_>>().join(",")
+        [self.url(service, long_form::is_public(spec))].into_iter().chain(more).collect::<Vec<_>>().join(",")
     }
 
     fn url_of(&self, host: &str) -> String {
@@ -144,7 +144,7 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let spec = service.spec.clone().unwrap_or_default();
             vec![
                 name.strip_suffix(".default").unwrap_or(&name).to_owned(),
-                word(spec.mode().as_str_name(), "MODE_UNSET"),
+                word(long_form::mode(&spec).as_str_name(), "MODE_UNSET"),
                 access(&spec).to_owned(),
                 site.urls(&name, &spec),
                 age,
@@ -300,7 +300,7 @@ fn access(spec: &core::service::Spec) -> &'static str {
         core::service::Spec { is_disabled: true, .. } => "disabled",
         core::service::Spec { route: Some(route), .. } if !route.error.is_empty() => "closed",
         core::service::Spec { is_anonymous: true, .. } => "anonymous",
-        core::service::Spec { is_public: true, .. } => "public",
+        _ if long_form::is_public(spec) => "public",
         _ => "private",
     }
 }

@@ -14,6 +14,7 @@ mod connection;
 mod console;
 mod content;
 mod create;
+mod decide;
 mod delete;
 mod describe;
 mod diagnose;
@@ -32,12 +33,14 @@ mod logs;
 mod mcp;
 mod offboard;
 mod openapi;
+mod operate;
 mod passphrase;
 mod price;
 mod rate_limit;
 mod restore;
 mod rollback;
 mod session;
+mod set;
 mod test;
 mod token;
 mod top;
@@ -57,7 +60,7 @@ use octelium_files::Manifests;
 use crate::{
     UsageError,
     config::{self, ClusterFlags, Settings},
-    exit, names,
+    exit, help, names, nouns,
     session::Cluster,
     tips,
 };
@@ -127,6 +130,7 @@ impl ClusterOptions {
     }
 }
 
+// The hidden commands are earlier spellings, which scripts may still use. `help.rs` lists the others.
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Create or update resources from manifests, as one change
@@ -136,18 +140,30 @@ enum Command {
     /// Run PolicyTests against the cluster, with the manifests beside them planned but not applied
     Test(test::Arguments),
     /// List resources, or print one
-    Get(get::Arguments),
+    Get(Box<get::Arguments>),
     /// Show the details of resources
     Describe(describe::Arguments),
     /// Change a resource in an editor
     Edit(edit::Arguments),
-    /// Create a User, Group, API key, Credential, Secret, Config or Namespace
+    /// Change single fields of a resource, or add to and remove from its lists
+    #[command(override_usage = "octeliumctl set [OPTIONS] <KIND> [NAME] <PATH=VALUE>...")]
+    Set(set::Arguments),
+    /// Remove single fields or list items from a resource
+    #[command(override_usage = "octeliumctl unset [OPTIONS] <KIND> [NAME] <PATH>...")]
+    Unset(set::Arguments),
+    /// Create a Service, model, key, Budget, User, team or member, among others
     Create(create::Arguments),
-    /// Replace the data of a Secret or Config, approve a Device or Authenticator, or unlink a User
+    /// Replace the data of a Secret or Config, load prices, or unlink a User
     Update(update::Arguments),
-    /// Delete resources by name or from manifests
-    #[command(visible_aliases = ["del", "rm"])]
+    /// Delete resources by name or from manifests, or remove members and models
+    #[command(aliases = ["del", "rm"])]
     Delete(delete::Arguments),
+    /// Show a request that waits for a person and let it through once, or approve a Device or Authenticator
+    Approve(decide::Arguments<decide::Approve>),
+    /// Refuse a request that waits for a person, a Device or an Authenticator
+    Reject(decide::Arguments<decide::Reject>),
+    #[command(flatten)]
+    Operate(operate::Command),
     /// Suspend a User, Session, Credential, Device, IdentityProvider or a team's Namespace immediately
     Lock(lock::Arguments),
     /// Lift a suspension
@@ -183,12 +199,14 @@ enum Command {
     /// Print an access token for other programs, such as curl
     Token,
     /// Revoke, lock or unlock a Session
+    #[command(hide = true)]
     Session(session::Arguments),
     /// Search or follow the access records of all nodes
     Logs(logs::Arguments),
     /// Explain why a request was allowed or refused, or would be
     Why(Box<why::Arguments>),
     /// Erase a User's recorded prompts and stored conversations
+    #[command(hide = true)]
     Content(content::Arguments),
     /// Write an archive for a bug report, without secrets or prompts
     Diagnose(diagnose::Arguments),
@@ -197,28 +215,36 @@ enum Command {
     /// Show the requests, errors and latency of up to 13 months by Service and tool, and unhealthy Services
     Traffic(traffic::Arguments),
     /// Show, drain or remove nodes
+    #[command(hide = true)]
     Cluster(cluster::Arguments),
     /// Show, reset or release the counters of strict rate limits and budgets
-    #[command(name = "ratelimit")]
+    #[command(name = "ratelimit", hide = true)]
     RateLimit(rate_limit::Arguments),
     /// Show the tokens and the cost of requests to language models
+    #[command(hide = true)]
     Usage(usage::Arguments),
     /// Show or load the prices of language models
+    #[command(hide = true)]
     Price(price::Arguments),
     /// Show how a Service's endpoints and the providers of its models are doing
+    #[command(hide = true)]
     Upstream(upstream::Arguments),
     /// List, approve or reject the requests that wait for a person
-    #[command(alias = "approvals")]
+    #[command(alias = "approvals", hide = true)]
     Approval(approval::Arguments),
     /// List or end the tokens that people have given the gateway for upstreams
+    #[command(hide = true)]
     Connection(connection::Arguments),
-    /// List the tools of an MCP Service, or serve an MCP server that speaks stdio over HTTP
+    /// Pin the tools of an MCP Service, or serve an MCP server that speaks stdio over HTTP
     Mcp(mcp::Arguments),
     /// Propose exceptions to a Service's OpenAPI document, from what shadow mode has recorded
-    Openapi(openapi::Arguments),
+    #[command(alias = "openapi")]
+    Propose(openapi::Arguments),
     /// List the batches at model providers that are not charged yet, or free what one holds
+    #[command(hide = true)]
     Batch(batch::Arguments),
     /// Purge cached responses, or show cache statistics
+    #[command(hide = true)]
     Cache(cache::Arguments),
     /// Ask who may do what; manage your own Device and Authenticators
     Auth(auth::Arguments),
@@ -245,6 +271,7 @@ impl Command {
     fn handles_interrupts(&self) -> bool {
         match self {
             Self::Get(arguments) => arguments.watches(),
+            Self::Describe(arguments) => arguments.watches(),
             Self::Cluster(arguments) => arguments.watches(),
             Self::Logs(arguments) => arguments.follow,
             Self::Top(arguments) => arguments.is_live(),
@@ -256,15 +283,18 @@ impl Command {
 
 /// Parses the command line. If it is invalid, the process exits with code 2.
 pub fn parse() -> Arguments {
-    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| {
+    let command = Arguments::command();
+    let words = nouns::after_verb(&command, std::env::args_os().collect());
+    let matches = command.try_get_matches_from(&words).unwrap_or_else(|error| {
+        let mut command = help::add(Arguments::command());
         if error.use_stderr() {
             // Otherwise the usage line would show options from the environment as if they were required.
-            let plain = Arguments::command().mut_args(|argument| argument.env(clap::builder::Resettable::Reset));
-            tips::revise(plain.try_get_matches().err().unwrap_or(error)).exit()
+            command = command.mut_args(|argument| argument.env(clap::builder::Resettable::Reset));
         }
-        error.exit()
+        tips::revise(command.try_get_matches_from(&words).err().unwrap_or(error)).exit()
     });
     let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    crate::writer::begin(matches.subcommand_name().unwrap_or_default());
     arguments.given = arguments.cluster.given(&matches);
     arguments
 }
@@ -349,10 +379,15 @@ async fn command(
         Command::Describe(arguments) => Box::pin(describe::run(cluster, arguments)).await?,
         Command::Apply(arguments) => Box::pin(apply::run(cluster, arguments, manifests.documents)).await?,
         Command::Get(arguments) => Box::pin(get::run(cluster, arguments)).await?,
+        Command::Set(arguments) => Box::pin(set::set(cluster, arguments)).await?,
+        Command::Unset(arguments) => Box::pin(set::unset(cluster, arguments)).await?,
         Command::Edit(arguments) => Box::pin(edit::run(cluster, arguments)).await?,
         Command::Create(arguments) => Box::pin(create::run(cluster, arguments)).await?,
         Command::Update(arguments) => Box::pin(update::run(cluster, arguments)).await?,
         Command::Delete(arguments) => Box::pin(delete::run(cluster, arguments)).await?,
+        Command::Approve(arguments) => Box::pin(decide::approve(cluster, arguments)).await?,
+        Command::Reject(arguments) => Box::pin(decide::reject(cluster, arguments)).await?,
+        Command::Operate(command) => Box::pin(operate::run(cluster, command)).await?,
         Command::Lock(arguments) => Box::pin(lock::run(cluster, arguments, true)).await?,
         Command::Unlock(arguments) => Box::pin(lock::run(cluster, arguments, false)).await?,
         Command::Offboard(arguments) => Box::pin(offboard::run(cluster, arguments)).await?,
@@ -365,7 +400,7 @@ async fn command(
         Command::Invite(arguments) => Box::pin(invite::run(cluster, arguments)).await?,
         Command::Check(arguments) => Box::pin(check::run(cluster, arguments)).await?,
         Command::Whoami(arguments) => Box::pin(whoami::run(cluster, arguments)).await?,
-        Command::Session(arguments) => Box::pin(session::run(cluster, arguments)).await?,
+        Command::Session(arguments) => Box::pin(session::run(cluster, &arguments.command)).await?,
         Command::Cluster(arguments) => Box::pin(cluster::run(cluster, arguments)).await?,
         Command::Logs(arguments) => Box::pin(logs::run(cluster, arguments)).await?,
         Command::Traffic(arguments) => Box::pin(traffic::run(cluster, arguments)).await?,
@@ -379,7 +414,7 @@ async fn command(
         Command::Approval(arguments) => Box::pin(approval::run(cluster, arguments)).await?,
         Command::Connection(arguments) => Box::pin(connection::run(cluster, arguments)).await?,
         Command::Usage(arguments) => Box::pin(usage::run(cluster, arguments)).await?,
-        Command::Openapi(arguments) => Box::pin(openapi::run(cluster, arguments)).await?,
+        Command::Propose(arguments) => Box::pin(openapi::run(cluster, arguments)).await?,
         Command::Batch(arguments) => Box::pin(batch::run(cluster, arguments)).await?,
         Command::Cache(arguments) => Box::pin(cache::run(cluster, arguments)).await?,
         Command::Mcp(arguments) => Box::pin(mcp::run(cluster, arguments)).await?,

@@ -7,17 +7,8 @@ use crate::{UsageError, channel, output, rpc};
 /// The text below the program's help.
 pub const HELP: &str = "\
 Exit codes:
-  0  Success
-  1  The command failed or was refused; `diff` found differences; a test failed
-  2  The arguments, the environment or config.yaml are invalid
-  3  The resource does not exist
-  4  You are not logged in, or the Session or token is invalid
-  5  Permission denied
-  6  Conflict: the resource already exists, or somebody else changed it
-  7  The server is unreachable or has no leader; try again later
-  8  --wait timed out: the change was made but is not in effect everywhere yet
-
-Results go to stdout, and everything else goes to stderr. NO_COLOR=1 turns colours off.";
+  0 success, 1 failure or differences, 2 invalid arguments, 3 not found, 4 not logged in,
+  5 denied, 6 conflict, 7 server unavailable, 8 changed, but --wait timed out";
 
 /// See [`HELP`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,7 +153,7 @@ mod tests {
     #[test]
     fn the_help_names_every_code() {
         for exit in 1..=Exit::Timeout as u8 {
-            assert!(HELP.contains(&format!("\n  {exit}  ")), "{exit}");
+            assert!(HELP.contains(&format!(" {exit} ")), "{exit}");
         }
     }
 }

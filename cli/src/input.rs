@@ -67,7 +67,9 @@ fn checked(bytes: Vec<u8>, bytes_max: u64) -> anyhow::Result<Vec<u8>> {
         0 => bail!("is empty"),
         length if length <= bytes_max => Ok(bytes),
         _ if String::from_utf8_lossy(&bytes).contains("litellm_provider") => {
-            bail!("is larger than {bytes_max} bytes; `octeliumctl price load` takes a table of prices of up to 32 MiB")
+            bail!(
+                "is larger than {bytes_max} bytes; `octeliumctl update prices` takes a table of prices of up to 32 MiB"
+            )
         }
         _ => bail!("is larger than {bytes_max} bytes"),
     }

@@ -9,7 +9,7 @@ use octelium_api::{
 };
 use tonic::{Response, Status};
 
-use crate::{keys, session::Core};
+use crate::{keys, nouns, session::Core};
 
 /// The names by which each served kind is called.
 const NAMES: &[(Kind, &[&str])] = &[
@@ -44,17 +44,34 @@ pub fn parse(text: &str) -> Result<Kind, String> {
     if keys::WORDS.contains(&lower.as_str()) {
         return Ok(Kind::Credential);
     }
-    if matches!(lower.as_str(), "node" | "nodes") {
-        return Err("no such kind; `octeliumctl cluster status` lists the nodes".to_owned());
+    if let Some(advice) = nouns::advice(&lower) {
+        return Err(advice.to_owned());
     }
-    let known: Vec<_> = NAMES.iter().map(|(_, names)| names[0]).collect();
-    let hint = did_you_mean(&lower, NAMES.iter().flat_map(|(_, names)| *names).copied());
-    Err(format!("no such kind; the kinds are {}{hint}", known.join(", ")))
+    let hint = did_you_mean(&lower, NAMES.iter().flat_map(|(_, names)| *names).copied().chain(nouns::words()));
+    Err(format!("no such kind; the kinds are {}{hint}", all().collect::<Vec<_>>().join(", ")))
+}
+
+/// The same before the name of a resource. A team has its Namespace's name, but not every Namespace is a team.
+///
+/// # Errors
+/// If there is no such kind.
+pub fn before_name(text: &str) -> Result<Kind, String> {
+    if is_team(text) { Ok(Kind::Namespace) } else { parse(text) }
+}
+
+/// Whether this is the noun for teams.
+pub fn is_team(text: &str) -> bool {
+    matches!(text.to_ascii_lowercase().as_str(), "team" | "teams")
+}
+
+/// The usual name of each kind.
+pub fn all() -> impl Iterator<Item = &'static str> {
+    NAMES.iter().map(|(_, names)| names[0]).chain([keys::WORDS[0]])
 }
 
 /// The names of all kinds, for shell completion.
 pub fn candidates() -> Vec<CompletionCandidate> {
-    NAMES.iter().map(|(_, names)| names[0]).chain([keys::WORDS[0]]).map(CompletionCandidate::new).collect()
+    all().map(CompletionCandidate::new).collect()
 }
 
 /// The name that the server stores for `name`. A Service without a Namespace is in `default`.

@@ -13,13 +13,16 @@ mod config;
 mod diff;
 mod exit;
 mod files;
+mod help;
 mod input;
 mod jsonpath;
 mod keys;
 mod kinds;
+mod listing;
 mod lockout;
 mod manifests;
 mod names;
+mod nouns;
 mod output;
 mod pages;
 mod period;
@@ -35,6 +38,7 @@ mod targets;
 mod time;
 mod tips;
 mod trace;
+mod writer;
 
 use std::{process::ExitCode, sync::OnceLock};
 
@@ -60,7 +64,7 @@ pub(crate) struct UsageError(pub String);
 /// Runs `octeliumctl`.
 pub fn octeliumctl() -> ExitCode {
     // If a shell asks for completions, this prints them and exits.
-    CompleteEnv::with_factory(commands::Arguments::command).complete();
+    CompleteEnv::with_factory(|| nouns::for_completion(commands::Arguments::command())).complete();
     finish(run(commands::run(commands::parse())))
 }
 

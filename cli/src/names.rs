@@ -121,7 +121,7 @@ pub async fn current_service(flags: &ClusterFlags, name: Option<&str>) -> Option
         Err(error) if exit::of(&error) == Exit::NotFound => None,
         Err(error) => {
             output::note(&format!(
-                "if Service {name} exists, its exceptions aren't kept, since it can't be read: {error:#}"
+                "if Service {name} exists, its `allow` and exceptions aren't kept, since it can't be read: {error:#}"
             ));
             None
         }
@@ -209,7 +209,10 @@ impl Line {
                 flag if flag.starts_with('-') => {}
                 // The first word that is no flag is the verb, and the first after it that names a kind is the kind.
                 _ if !seen_verb => seen_verb = true,
-                word if kind.is_none() => kind = kinds::parse(word).ok(),
+                "cache" | "connections" | "ratelimits" | "tools" | "upstreams" if kind.is_none() => {
+                    kind = Some(Kind::Service)
+                }
+                word if kind.is_none() => kind = kinds::before_name(word).ok(),
                 _ => {}
             }
         }

@@ -43,7 +43,7 @@ use crate::{
     rpc::{self, is_repeated, not_connected, repeated},
     signal_logout::SignalLogout,
     state::{self, Domain, LockedState, TokenAge},
-    trace,
+    trace, writer,
 };
 
 /// The resource API.
@@ -348,7 +348,14 @@ impl Cluster {
         self.call(async |channel| call(&mut User::new(channel)).await).await
     }
 
-    async fn call<T>(&mut self, call: impl AsyncFn(Authenticated) -> Result<Response<T>, Status>) -> anyhow::Result<T> {
+    /// Makes a call for which no generated client fits.
+    ///
+    /// # Errors
+    /// See [`Self::core`].
+    pub async fn call<T>(
+        &mut self,
+        call: impl AsyncFn(Authenticated) -> Result<Response<T>, Status>,
+    ) -> anyhow::Result<T> {
         self.call_by(self.channel.clone(), call).await
     }
 
@@ -636,6 +643,7 @@ impl Interceptor for Caller {
             request.metadata_mut().insert(*name, value.clone());
         }
         trace::inject(request.metadata_mut());
+        writer::inject(request.metadata_mut());
         if self.allows_lockout {
             request.metadata_mut().insert(lockout::ALLOWED, MetadataValue::from_static("true"));
         }

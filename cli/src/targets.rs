@@ -46,6 +46,12 @@ pub struct Words {
 }
 
 impl Words {
+    /// Those of a command whose other arguments follow the name.
+    pub fn of(first: &str, name: Option<&str>, namespace: &Namespace) -> Self {
+        let namespace = Namespace { name: namespace.name.clone() };
+        Self { first: Some(first.to_owned()), rest: Vec::from_iter(name.map(str::to_owned)), namespace }
+    }
+
     /// Reads the words.
     ///
     /// # Errors
@@ -60,7 +66,7 @@ impl Words {
                 return Err(UsageError(format!("`{first}` takes no names; write each resource as KIND/NAME")));
             }
             _ if !self.rest.is_empty() => {
-                let kind = kind(first)?;
+                let kind = kinds::before_name(first).or_else(|_| kind(first))?;
                 Targets::Named(self.rest.iter().map(|name| self.id(kind, name)).collect::<Result<_, _>>()?)
             }
             // Only Services are in a Namespace.
@@ -103,10 +109,10 @@ impl Words {
         }
     }
 
-    /// The other words, if the first is one of `words`.
-    pub fn after(&self, words: &[&str]) -> Option<&[String]> {
-        let first = self.first.as_deref()?;
-        words.iter().any(|word| word.eq_ignore_ascii_case(first)).then_some(self.rest.as_slice())
+    /// Whether a Namespace is named as a team.
+    pub fn means_team(&self) -> bool {
+        let pairs = self.rest.iter().filter(|word| word.contains('/'));
+        self.first.iter().chain(pairs).filter_map(|word| word.split('/').next()).any(kinds::is_team)
     }
 
     /// Whether Credentials are named only as keys, so that those of other types aren't meant.
@@ -121,7 +127,7 @@ impl Words {
 
     fn pair(&self, word: &str) -> Result<Id, UsageError> {
         let (of, name) = word.split_once('/').ok_or_else(|| mixed(word))?;
-        self.id(kind(of)?, name)
+        self.id(kinds::before_name(of).or_else(|_| kind(of))?, name)
     }
 
     fn id(&self, kind: Kind, name: &str) -> Result<Id, UsageError> {

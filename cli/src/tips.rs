@@ -5,6 +5,9 @@ use clap::{
     builder::StyledStr,
     error::{ContextKind, ContextValue},
 };
+use octelium_api::Kind;
+
+use crate::{keys, kinds, nouns};
 
 /// The commands and flags that are never suggested.
 const DESTRUCTIVE: &[&str] = &[
@@ -18,11 +21,14 @@ const DESTRUCTIVE: &[&str] = &[
     "logout",
     "purge",
     "reject",
+    "release",
     "remove",
     "reset",
     "restore",
     "revoke",
     "rm",
+    "unset",
+    "rotate",
     "--all",
     "--end-sessions",
     "--force",
@@ -39,13 +45,24 @@ const DESTRUCTIVE: &[&str] = &[
 /// Commands of other tools, and what does their job here.
 const EQUIVALENTS: &[(&[&str], &str)] = &[
     (&["list", "ls", "show"], "`octeliumctl get KIND` lists resources"),
-    (&["annotate", "label", "patch", "scale", "set"], "`octeliumctl edit KIND NAME` changes a resource"),
-    (&["expose", "policy", "replace", "run", "service", "svc"], "write a manifest and run `octeliumctl apply -f FILE`"),
-    (&["cluster-info", "nodes"], "`octeliumctl cluster status` lists the nodes"),
+    (&["annotate", "label", "patch", "scale"], "`octeliumctl set KIND NAME PATH=VALUE` changes a field"),
+    (&["expose", "replace", "run"], "write a manifest and run `octeliumctl apply -f FILE`"),
+    (&["cluster-info"], "`octeliumctl get nodes` lists the nodes"),
     (&["port-forward", "proxy"], "`octelium connect --publish SERVICE:PORT` forwards a local port to a Service"),
     (&["get-contexts"], "`octeliumctl config get-clusters` lists the clusters"),
     (&["use-context"], "`octeliumctl config use-cluster NAME` selects a cluster"),
     (&["current-context"], "`octeliumctl config current` prints the current cluster"),
+];
+
+/// Commands, flags that they don't have, and what to pass instead.
+const FLAGS: &[(&str, &[&str], &str)] = &[
+    (" create service ", &["--url", "--target"], "--upstream takes the URL"),
+    (" create service ", &["--group", "--user"], "--allow-group and --allow-user say who may call it"),
+    (
+        " create provider ",
+        &["--api-key", "--key"],
+        "--secret-file reads the API key from a file, or from stdin for `-`",
+    ),
 ];
 
 /// `error` without destructive suggestions, and with the equivalent of a command from another tool.
@@ -69,6 +86,7 @@ pub fn revise(mut error: Error) -> Error {
     tips.retain(|tip| is_safe(&tip.to_string()));
     if let Some(tip) = equivalent(&error) {
         error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
         tips = vec![StyledStr::from(tip)];
     }
     if !tips.is_empty() {
@@ -77,11 +95,35 @@ pub fn revise(mut error: Error) -> Error {
     error
 }
 
-fn equivalent(error: &Error) -> Option<&'static str> {
+fn equivalent(error: &Error) -> Option<String> {
     let is_in_create = error.get(ContextKind::Usage).is_some_and(|usage| usage.to_string().contains(" create "));
     if is_in_create && error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string() == "-f") {
-        return Some("`octeliumctl apply -f FILE` creates resources from manifests");
+        return Some("`octeliumctl apply -f FILE` creates resources from manifests".to_owned());
+    }
+    if let (Some(usage), Some(flag)) = (error.get(ContextKind::Usage), error.get(ContextKind::InvalidArg)) {
+        let (usage, flag) = (usage.to_string(), flag.to_string());
+        let found = FLAGS.iter().find(|(command, flags, _)| usage.contains(command) && flags.contains(&flag.as_str()));
+        if let Some((_, _, tip)) = found {
+            return Some((*tip).to_owned());
+        }
     }
     let typed = error.get(ContextKind::InvalidSubcommand)?.to_string();
-    EQUIVALENTS.iter().find(|(commands, _)| commands.contains(&typed.as_str())).map(|(_, tip)| *tip)
+    let of_other_tool =
+        EQUIVALENTS.iter().find(|(commands, _)| commands.contains(&typed.as_str())).map(|(_, tip)| *tip);
+    of_other_tool.map(str::to_owned).or_else(|| of_noun(&typed).filter(|_| crate::program() == "octeliumctl"))
+}
+
+/// For a noun without a verb, or after a verb that it doesn't take.
+fn of_noun(typed: &str) -> Option<String> {
+    if keys::WORDS.contains(&typed) {
+        return Some("`get keys` lists API keys; `create key --help` shows how to replace one, and `delete --help` how to end one".to_owned());
+    }
+    let Ok(kind) = kinds::parse(typed) else { return nouns::advice(typed).map(str::to_owned) };
+    Some(match kind {
+        Kind::Session | Kind::Device | Kind::Authenticator => {
+            format!("people get these when they log in; `get {typed}` lists them")
+        }
+        _ if kind.is_read_only() => format!("the cluster maintains these; `get {typed}` lists them"),
+        _ => format!("`get {typed}` lists these, `edit` changes one, and `octeliumctl apply -f FILE` creates one"),
+    })
 }

@@ -365,7 +365,7 @@ impl Replica {
                 let voters = self.inner.raft.voter_ids().count();
                 tracing::warn!(
                     voters,
-                    "this node waits for a quorum of its cluster: start the other nodes. If they run and `octeliumctl cluster status` there doesn't \
+                    "this node waits for a quorum of its cluster: start the other nodes. If they run and `octeliumctl get nodes` there doesn't \
                      list this one, it was removed: give it an empty data directory and let it join again. Only if they are lost for good, see \
                      `octelium-node recover --help`"
                 );

@@ -1,5 +1,5 @@
 # Sends access logs, metrics and traces to a collector on each node's own machine.
-# `apply` replaces the whole spec of the ClusterConfig. If yours has other members, use `octeliumctl edit clusterconfig`.
+# `apply` replaces the whole spec of the ClusterConfig. If yours has other members, use `octeliumctl set clusterconfig`.
 kind: ClusterConfig
 metadata:
   name: default

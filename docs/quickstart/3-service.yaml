@@ -8,21 +8,14 @@ data:
 ---
 # https://demo.<domain> leads to the demo upstream that `octelium-node quickstart` runs.
 kind: Service
-metadata:
-  name: demo
+metadata: {name: demo}
 spec:
-  mode: HTTP
-  isPublic: true
+  upstream: http://demo-upstream.internal
   config:
-    upstream:
-      url: http://demo-upstream.internal
     http:
       auth:
         bearer:
           fromSecret: demo-upstream-token
-      # The upstream learns who asks and where, as behind nginx or Traefik.
-      header:
-        forwardedMode: SET
   authorization:
     policies:
     - developers-may-call

@@ -38,6 +38,9 @@ fn a_filter_has_members_of_a_service_and_a_service_has_no_route() {
     const SPEC: &str = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties";
     let (service, filter) = (crd::definition(Kind::Service, describe), crd::route_filter(describe));
     let (service, filter) = (service.pointer(SPEC).unwrap(), filter.pointer(SPEC).unwrap());
+    // Pruned, an `allow` without a value would leave its route open.
+    let allow = &service["routes"]["items"]["properties"]["allow"];
+    assert!(allow["nullable"] == true && allow["x-kubernetes-preserve-unknown-fields"] == true);
     assert!(service["hostnames"].is_object() && service["route"].is_null() && service["listeners"].is_null());
     assert_eq!(
         ["policies", "plugins", "authentication"].map(|name| &filter[name]["type"]),

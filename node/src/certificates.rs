@@ -234,6 +234,12 @@ impl ResolvesServerCert for Certificates {
             return self.configured.without_name().or_else(|| self.leaf(self.configured.domain()));
         };
         let host = host.to_ascii_lowercase();
+        if is_api_host(&host, self.configured.domain())
+            && hello.alpn().is_some_and(|mut offered| offered.any(|one| one == octelium_tunnel::ALPN_PUBLIC_CA))
+            && let Some(key) = self.configured.public(&host)
+        {
+            return Some(key);
+        }
         self.configured.of(&host, || self.routes.load().route(&host).is_some()).or_else(|| self.leaf(&host))
     }
 }

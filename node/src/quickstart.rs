@@ -237,7 +237,7 @@ fn explain_nodes(nodes: &[Node]) {
         r"
 The cluster has {} nodes, on {}. Each serves all of this.
 
-  octeliumctl cluster status
+  octeliumctl get nodes
   octeliumctl --address {} get service",
         nodes.len(),
         addresses.join(", "),
@@ -289,6 +289,9 @@ fn as_root<T>(message: T) -> tonic::Request<T> {
         user_uid: String::new(),
         user_name: "root".to_owned(),
     });
+    request
+        .metadata_mut()
+        .insert(octelium_api::fields::MEANS, tonic::metadata::MetadataValue::from_static("the quickstart"));
     request
 }
 
@@ -436,11 +439,10 @@ Paste in another terminal, in this directory:
         r"  # traffic by Service and User
   octeliumctl top --once
 
-  # send logs, metrics and traces to an OpenTelemetry collector on localhost:4318; replaces the ClusterConfig's spec
-  octeliumctl apply {}
+  # send logs, metrics and traces to an OpenTelemetry collector on localhost:4318
+  octeliumctl set clusterconfig spec.telemetry.metrics.byUser=true spec.telemetry.receivers+='{{name: local, endpoint: http://localhost:4318}}'
 
-{login}Ctrl-C stops the node. The next start keeps your changes.",
-        home.join(TELEMETRY.0).display()
+{login}Ctrl-C stops the node. The next start keeps your changes."
     );
 }
 

@@ -36,9 +36,9 @@ macro_rules! pages {
 pages! {
     quick_start first_ai_gateway mcp mcp_bridge publish access login scim leaving web_applications tools passkeys paths migrating models providers budgets prices
     guards moderation prompts policies approvals why calls testing shadow opa upstreams upstream_credentials upstream_tls headers cors grpc compression direct rate_limiting cache plugins
-    lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate history console backups archive cluster access_log records statistics telemetry metrics rescue
+    lua ext_proc containers behind_nat tunnels certificates troubleshooting administration automate changing history console backups archive cluster access_log records statistics telemetry metrics rescue
     configuration octeliumctl explain access_record rotation litellm usage conversations teams review client_certificates api_to_tools openapi mirrors error_pages external_authorization basic_auth queues own_models
-    gateway_api ingress_nginx restart notifications frameworks install example_ai_gateway example_api_with_tools
+    gateway_api ingress_nginx restart notifications frameworks to_a_server example_ai_gateway example_api_with_tools
 }
 
 fn page_of(test: &str) -> String {
@@ -51,6 +51,18 @@ fn follow(name: &str) {
     let lacks_grpcurl = page.text.contains("\ngrpcurl ") && skip::tool("grpc/bin/grpcurl").is_none();
     if !lacks_grpcurl && sandbox::is_available() {
         reader::follow(&page, Preparation::of(name)).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+/// The examples in the help of `octeliumctl`, as one block.
+#[test]
+fn help() {
+    std::thread::sleep(octelium_testkit::calendar::wait_for_day());
+    let examples = fs::read_to_string(repository().join("cli/src/examples.sh")).unwrap();
+    // The fence replaces the first line, a comment, so that the numbers of lines are those of the file.
+    let page = Page::parse("examples.sh", &format!("```sh\n{}```", examples.split_once('\n').unwrap().1)).unwrap();
+    if sandbox::is_available() {
+        reader::follow(&page, Preparation::of("help")).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }
 
@@ -73,7 +85,11 @@ fn every_page_with_commands_or_manifests_has_a_test() {
 fn every_preparation_has_its_test() {
     for entry in fs::read_dir(repository().join("node/tests/book/pages")).unwrap() {
         let path = entry.unwrap().path().with_extension("md");
-        assert!(TESTS.iter().any(|test| path.ends_with(page_of(test))), "no test follows {}", path.display());
+        assert!(
+            TESTS.iter().chain(&["help"]).any(|test| path.ends_with(page_of(test))),
+            "no test follows {}",
+            path.display()
+        );
     }
 }
 
@@ -129,5 +145,14 @@ fn commands_that_do_not_end_run_in_the_background() {
     if sandbox::is_available() {
         let page = Page::parse("endless.md", text).unwrap();
         reader::follow(&page, Preparation::parse("start_cluster")).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+fn create_and_delete_work_from_flags_alone() {
+    if sandbox::is_available() {
+        let commands = fs::read_to_string(repository().join("node/tests/book/create.sh")).unwrap();
+        let page = Page::parse("create.sh", &format!("```sh\n{commands}```")).unwrap();
+        reader::follow(&page, Preparation::parse("start_ai_quickstart")).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }

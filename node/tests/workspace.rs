@@ -37,7 +37,7 @@ const ROOMS: [(&str, &[&str]); 34] = [
     ("api/tunnel", &["platform"]),
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them. The guards alone are also measured by themselves.
-    ("chaos-tests/bench", &["consensus", "guard"]),
+    ("chaos-tests/bench", &["api", "consensus", "guard"]),
     (
         "chaos-tests/fuzz",
         &[

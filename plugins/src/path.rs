@@ -1,5 +1,6 @@
 //! Rewrites a path: a prefix is removed where it ends with a segment, then another is put in front. Both the plugin `path` and `http.path` do so.
 
+pub mod mount;
 mod replace;
 
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub struct PathRewrite {
     pub remove_prefix: Option<Arc<str>>,
     /// Put in front.
     pub add_prefix: Option<Arc<str>>,
+    /// Whether it is a [`mount`].
+    pub is_mount: bool,
     replacement: Option<Box<Replacement>>,
 }
 
@@ -29,7 +32,7 @@ impl PathRewrite {
     /// An empty prefix is none.
     pub fn new(remove_prefix: &str, add_prefix: &str) -> Self {
         let some = |text: &str| (!text.is_empty()).then(|| text.into());
-        Self { remove_prefix: some(remove_prefix), add_prefix: some(add_prefix), replacement: None }
+        Self { remove_prefix: some(remove_prefix), add_prefix: some(add_prefix), ..Self::default() }
     }
 
     /// Compiles `http.path`; `None` if that changes nothing.
@@ -42,8 +45,8 @@ impl PathRewrite {
             let replacement = Some(Box::new(replacement.with_query(&block.add_query, block.remove_query)));
             return Ok(Some(Self { replacement, ..Self::default() }));
         }
-        let rewrite = Self::new(&block.remove_prefix, &block.add_prefix);
-        Ok((rewrite.remove_prefix.is_some() || rewrite.add_prefix.is_some()).then_some(rewrite))
+        let rewrite = Self { is_mount: block.is_mount, ..Self::new(&block.remove_prefix, &block.add_prefix) };
+        Ok((rewrite.is_mount || rewrite.remove_prefix.is_some() || rewrite.add_prefix.is_some()).then_some(rewrite))
     }
 }
 
@@ -119,6 +122,9 @@ fn removed<'a>(escaped: &'a str, rules: &PathRewrite) -> &'a str {
 
 /// Turns a path of the upstream into the one that callers use. `removed` is the prefix that the caller's request lost.
 pub fn restore(path: &str, removed: &str, rules: &PathRewrite) -> String {
+    if rules.is_mount {
+        return mount::restore(path, removed, rules).unwrap_or_else(|| path.to_owned());
+    }
     let path = rules.add_prefix.as_deref().and_then(|added| without_prefix(path, added)).unwrap_or(path);
     // Some upstreams include the removed prefix already.
     let is_there = path.strip_prefix(removed).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -128,6 +134,11 @@ pub fn restore(path: &str, removed: &str, rules: &PathRewrite) -> String {
 
 /// What follows `prefix` in a path, however the caller escaped it: rules see paths decoded.
 fn without_prefix<'a>(escaped: &'a str, prefix: &str) -> Option<&'a str> {
+    after(escaped, prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// The same, also if `prefix` ends within a segment.
+fn after<'a>(escaped: &'a str, prefix: &str) -> Option<&'a str> {
     let bytes = escaped.as_bytes();
     let mut at = 0;
     for expected in percent_decode_str(prefix.trim_end_matches('/')) {
@@ -137,8 +148,7 @@ fn without_prefix<'a>(escaped: &'a str, prefix: &str) -> Option<&'a str> {
         }
         at += length;
     }
-    let ends_segment = matches!(bytes.get(at), None | Some(b'/'));
-    ends_segment.then(|| &escaped[at..])
+    escaped.get(at..)
 }
 
 fn decoded(bytes: &[u8]) -> Option<(u8, usize)> {

@@ -53,6 +53,7 @@ pub(crate) enum SubjectKind {
     Session,
     User,
     Groups,
+    Teams,
     Device,
     Claims,
     Service,
@@ -195,7 +196,7 @@ impl Access {
                 match which {
                     SubjectKind::Session => Reads { session: true, ..none },
                     SubjectKind::User => Reads { user: true, ..none },
-                    SubjectKind::Groups => Reads { groups: true, ..none },
+                    SubjectKind::Groups | SubjectKind::Teams => Reads { groups: true, ..none },
                     SubjectKind::Device => Reads { device: true, ..none },
                     SubjectKind::Claims => Reads { claims: true, ..none },
                     SubjectKind::Service => Reads { service: true, ..none },
@@ -229,12 +230,25 @@ impl<'a> Input<'a> {
             SubjectKind::Session => self.ctx.session,
             SubjectKind::User => self.ctx.user,
             SubjectKind::Groups => self.ctx.groups,
+            SubjectKind::Teams => self.ctx.teams,
             SubjectKind::Device => self.ctx.device,
             SubjectKind::Claims => self.ctx.claims,
             SubjectKind::Service => self.ctx.service,
             SubjectKind::Namespace => self.ctx.namespace,
             SubjectKind::Upstream => self.ctx.upstream,
             SubjectKind::Api => self.ctx.api,
+        }
+    }
+
+    /// The map from which `path` is read.
+    fn root(self, which: SubjectKind, subject: &'a dyn Subject, path: &[Box<str>]) -> &'a Value {
+        match (which, path) {
+            (SubjectKind::Service | SubjectKind::Namespace, [outer, inner])
+                if matches!((&**outer, &**inner), ("metadata", "name") | ("spec", "mode")) =>
+            {
+                subject.outline()
+            }
+            _ => self.ctx.value_of(subject),
         }
     }
 
@@ -355,7 +369,7 @@ impl<'a> Input<'a> {
     /// The value, if it belongs to a resource and exists: a shortcut for [`Self::read`].
     pub(crate) fn value(self, access: &Access) -> Option<&'a Value> {
         let Access::Subject(which, path) = access else { return None };
-        let mut value = self.ctx.value_of(self.subject(*which).filter(|_| !self.is_unknown(access))?);
+        let mut value = self.root(*which, self.subject(*which).filter(|_| !self.is_unknown(access))?, path);
         for name in path {
             let Value::Map(map) = value else { return None };
             value = map.get(name)?;
@@ -377,7 +391,7 @@ impl<'a> Input<'a> {
             Access::Subject(which, path) => {
                 let subject = self.subject(*which).ok_or(EvalError::Missing)?;
                 Val::Ref(
-                    descend(self.ctx.value_of(subject), path, budget)
+                    descend(self.root(*which, subject, path), path, budget)
                         .map_err(|error| self.or_withheld(error, access, &[""; 0]))?,
                 )
             }
@@ -445,6 +459,7 @@ impl<'a> Input<'a> {
                     ("session", SubjectKind::Session),
                     ("user", SubjectKind::User),
                     ("groups", SubjectKind::Groups),
+                    ("teams", SubjectKind::Teams),
                     ("device", SubjectKind::Device),
                     ("claims", SubjectKind::Claims),
                     ("service", SubjectKind::Service),

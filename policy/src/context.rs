@@ -119,7 +119,12 @@ pub trait Subject {
     /// The resource as a map, see [`Value::from_object`]; for [`Context::groups`] a list of them.
     fn value(&self) -> &Value;
 
-    /// The same as the team of this name sees it, see [`Value::abridged`].
+    /// A map with at least its `metadata.name` and `spec.mode`. Most rules read no more of a Service, and a list asks about thousands.
+    fn outline(&self) -> &Value {
+        self.value()
+    }
+
+    /// The resource as the team of this name sees it, see [`Value::abridged`].
     fn value_for(&self, _team: &str) -> &Value {
         self.value()
     }
@@ -148,6 +153,8 @@ pub struct Context<'a> {
     pub user: Option<&'a dyn Subject>,
     /// `ctx.groups`, a list.
     pub groups: Option<&'a dyn Subject>,
+    /// `ctx.teams`, a list of names.
+    pub teams: Option<&'a dyn Subject>,
     /// `ctx.device`
     pub device: Option<&'a dyn Subject>,
     /// `ctx.claims`, a map.

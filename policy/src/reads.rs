@@ -46,7 +46,7 @@ reads! {
     session,
     /// `ctx.user`.
     user,
-    /// `ctx.groups`.
+    /// `ctx.groups` or `ctx.teams`.
     groups,
     /// `ctx.device`.
     device,

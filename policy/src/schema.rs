@@ -157,6 +157,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "session" => Child::Subject(SubjectKind::Session, message::<core::Session>()),
             "user" => Child::Subject(SubjectKind::User, message::<core::User>()),
             "groups" => Child::Subject(SubjectKind::Groups, Ty::list(message::<core::Group>())),
+            "teams" => Child::Subject(SubjectKind::Teams, Ty::list(Ty::String)),
             "device" => Child::Subject(SubjectKind::Device, message::<core::Device>()),
             "claims" => Child::Subject(SubjectKind::Claims, Ty::map(Ty::Dyn)),
             "service" => Child::Subject(SubjectKind::Service, message::<core::Service>()),
@@ -197,9 +198,19 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
 /// The names of all children of `node`.
 pub(crate) fn children(node: CtxNode) -> Vec<String> {
     let names: &[&str] = match node {
-        CtxNode::Ctx => {
-            &["request", "session", "user", "groups", "device", "claims", "service", "namespace", "upstream", "api"]
-        }
+        CtxNode::Ctx => &[
+            "request",
+            "session",
+            "user",
+            "groups",
+            "teams",
+            "device",
+            "claims",
+            "service",
+            "namespace",
+            "upstream",
+            "api",
+        ],
         CtxNode::Request => return request_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Http(_) => return HttpField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
         CtxNode::Llm => return llm_message().fields().map(|field| field.name().to_owned()).collect(),

@@ -138,12 +138,13 @@ struct Seen<'a> {
 
 impl Subject for Seen<'_> {
     fn value(&self) -> &Value {
-        let (whole, namespace) = (self.whole.value(), self.namespace.and_then(|it| at(it.value(), "metadata", "name")));
+        let namespace = self.namespace.and_then(|it| at(it.outline(), "metadata", "name"));
         if matches!(namespace, Some(Value::String(name)) if **name == *self.team) {
-            return whole;
+            return self.whole.value();
         }
         self.abridged.get_or_init(|| {
-            let keep = |(outer, inner)| Some((outer, Value::map([(inner, at(whole, outer, inner)?.clone())])));
+            let keep =
+                |(outer, inner)| Some((outer, Value::map([(inner, at(self.whole.outline(), outer, inner)?.clone())])));
             Value::map([("metadata", "name"), ("spec", "mode")].into_iter().filter_map(keep))
         })
     }

@@ -113,7 +113,7 @@ fn wider_parts(access: &Access) -> &'static [&'static str] {
             Some("uid" | "labels" | "tags" | "annotations" | "type" | "groups" | "attrs") => &["user"],
             _ => &["user", "profile"],
         },
-        Access::Subject(SubjectKind::Groups, _) => &["user"],
+        Access::Subject(SubjectKind::Groups | SubjectKind::Teams, _) => &["user"],
         Access::Subject(SubjectKind::Service | SubjectKind::Namespace, _) => &["service"],
         Access::Subject(SubjectKind::Upstream, _) => &["upstream"],
         _ => &[],

@@ -70,6 +70,11 @@ pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>>
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);
     long_form::as_written(written, &mut violations);
+    if !written.routes.is_empty() {
+        // Each route has inherited the faults of `spec.config`, which come first.
+        let mut seen = std::collections::HashSet::new();
+        violations.retain(|violation| seen.insert(violation.path.clone()));
+    }
     for target in &mut unpriced {
         long_form::as_written(written, std::slice::from_mut(&mut target.violation));
     }
@@ -409,7 +414,7 @@ pub fn generated(
     confinement: Option<&Confinement>,
     value: &serde_json::Value,
 ) -> Result<EffectiveConfig, String> {
-    let written = service.spec.clone().unwrap_or_default();
+    let written = service.spec.as_ref().map(long_form::written_out).unwrap_or_default();
     let document = serde_json::json!({
         "kind": "Service",
         "metadata": { "name": "generated" },

@@ -30,6 +30,8 @@ pub struct UserEntry {
     /// The Namespace of the team that it belongs to, or else those of the teams that it is a member of, by name.
     pub(crate) teams: Arc<[Arc<Stored>]>,
     pub(crate) belongs_to_team: bool,
+    /// `ctx.teams`.
+    pub team_names: octelium_policy::Value,
     /// `ctx.user`. Its `spec.groups` include those from identity providers.
     pub user: Resource,
     /// `ctx.groups`.

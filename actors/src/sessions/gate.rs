@@ -188,6 +188,7 @@ mod tests {
 
     fn user(standing: Standing) -> Arc<UserEntry> {
         Arc::new(UserEntry {
+            team_names: octelium_policy::Value::list(Vec::new()),
             reference: Reference::default(),
             kind: user::spec::Type::Workload,
             standing,

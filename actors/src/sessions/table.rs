@@ -26,7 +26,7 @@ use crate::{
     issuers::Issuers,
     login,
     policies::PolicyCache,
-    subject::{Resource, ResourceList},
+    subject::{Resource, ResourceList, team_names},
     teams::users,
 };
 
@@ -287,6 +287,7 @@ impl Table {
             reference: stored.object.reference().into(),
             kind: spec.r#type(),
             standing: Standing::of(state, stored.object.uid()),
+            team_names: team_names(teams.iter()),
             teams,
             belongs_to_team: team.is_some(),
             user: Resource::new(stored.clone()),

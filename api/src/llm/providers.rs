@@ -35,20 +35,37 @@ pub fn in_config(config: &Config) -> &[Provider] {
     }
 }
 
+/// What targets call a provider.
+pub fn name(provider: &Provider) -> &str {
+    match entry(provider.r#type()) {
+        Some(known) if provider.name.is_empty() => &known.name,
+        _ => &provider.name,
+    }
+}
+
+/// The models `<name>/*` that the providers of a block add to those that it has.
+pub(crate) fn wildcards(block: &Llm) -> Vec<ModelRoute> {
+    let mut added = Vec::<ModelRoute>::new();
+    for provider in block.providers.iter().take(PROVIDERS_MAX).filter(|it| entry(it.r#type()).is_some()) {
+        let wildcard = format!("{}/*", name(provider));
+        // A wrong name is reported once, for the configuration.
+        let is_served = !provider.targets_only && crate::name::is_plain(name(provider));
+        if is_served && block.models.iter().chain(&added).all(|model| model.name != wildcard) {
+            let target = Target { config: name(provider).to_owned(), model: "*".to_owned(), ..Target::default() };
+            added.push(ModelRoute { name: wildcard, targets: vec![target], ..ModelRoute::default() });
+        }
+    }
+    added
+}
+
 /// Moves the providers of a configuration in the long form into its `models`, and returns their configurations.
 pub(crate) fn expand(config: &mut Config) -> Vec<Config> {
     let Some(Type::Http(Http { llm: Some(block), .. })) = &mut config.r#type else { return Vec::new() };
-    let mut configs = Vec::new();
+    let (wildcards, mut configs) = (wildcards(block), Vec::new());
+    block.models.extend(wildcards);
     for provider in std::mem::take(&mut block.providers).into_iter().take(PROVIDERS_MAX) {
         let Some(known) = entry(provider.r#type()) else { continue };
-        let name = if provider.name.is_empty() { known.name.clone() } else { provider.name };
-        let wildcard = format!("{name}/*");
-        // A wrong name is reported once, for the configuration.
-        let is_served = !provider.targets_only && crate::name::is_plain(&name);
-        if is_served && block.models.iter().all(|model| model.name != wildcard) {
-            let target = Target { config: name.clone(), model: "*".to_owned(), ..Target::default() };
-            block.models.push(ModelRoute { name: wildcard, targets: vec![target], ..ModelRoute::default() });
-        }
+        let name = name(&provider).to_owned();
         let url = if provider.url.is_empty() { known.origin.clone().unwrap_or_default() } else { provider.url };
         let secret = Some(provider.from_secret).filter(|name| !name.is_empty());
         let translation = Translation { provider: provider.r#type, ..Translation::default() };

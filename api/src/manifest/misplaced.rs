@@ -10,7 +10,8 @@ use super::{
 use crate::text;
 
 /// Members that decide about access. Only these are looked for in texts, since a script may have lines of any kind.
-const MEMBERS: [&str; 11] = [
+const MEMBERS: [&str; 12] = [
+    "allow",
     "authorization",
     "condition",
     "effect",

@@ -1,6 +1,6 @@
 //! Reads a tree into a resource by the descriptor of its kind. Everything that doesn't fit is an error with a position.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, rc::Rc, sync::Arc};
 
 use prost::Message;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind as Type, MessageDescriptor, Value};
@@ -11,6 +11,7 @@ use super::{
     message::holds_resource,
     misplaced,
     scalar::{self, Scalar, found, quote, shorten},
+    short_form,
     source_map::{Mark, SourceMap},
     times::{text_duration, timestamp},
     tree::{Content, Entry, Error, Node, join},
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     API_VERSION, Kind, Object,
     control::{PolicyTest, policy_test},
-    descriptor, name,
+    descriptor, long_form, name,
     suggest::{did_you_mean, nearest},
 };
 
@@ -58,6 +59,29 @@ pub(super) fn any(descriptor: &MessageDescriptor, root: &Node<'_>, source: &Arc<
     })
 }
 
+/// Reads the value of the field at `path`, or with `is_item` one item of it. Returns the first error.
+pub(super) fn value(
+    kind: Kind,
+    field: &FieldDescriptor,
+    node: &Rc<Node<'_>>,
+    path: &str,
+    is_item: bool,
+) -> Result<Value, Error> {
+    let (source, mut source_map) = (Arc::<str>::from(path), SourceMap::new(node.at));
+    let mut reader = Reader { path: path.to_owned(), ..Reader::new(&source, Some(kind), false) };
+    let value = match field.kind() {
+        Type::Message(of) if of.full_name() == "google.protobuf.Value" => {
+            reader.free(node, 1).and_then(|value| reader.transcoded(&of, node, &value))
+        }
+        of if is_item => reader.single(&of, node, &mut source_map),
+        _ => reader.field(field, &Entry { key: "".into(), at: node.at, value: node.clone() }, &mut source_map),
+    };
+    match reader.errors.into_iter().next() {
+        Some(first) => Err(first),
+        None => value.ok_or_else(|| error(node.at, path, "could not be read")),
+    }
+}
+
 fn resource(kind: Kind, root: &Node<'_>, source: &Arc<str>) -> Result<Document, Vec<Error>> {
     let mut document = object(kind, root, source)?;
     if kind == Kind::ClusterConfig && document.object.name().is_empty() {
@@ -94,7 +118,15 @@ pub(super) fn object(kind: Kind, root: &Node<'_>, source: &Arc<str>) -> Result<D
         reader.envelope(entries);
         root
     };
-    reader.finish(&kind.descriptor(), root, |bytes| kind.decode(bytes).map_err(|error| error.to_string()))
+    let document =
+        reader.finish(&kind.descriptor(), root, |bytes| kind.decode(bytes).map_err(|error| error.to_string()))?;
+    if let Object::Service(service) = &document.object
+        && service.spec.as_ref().is_some_and(|spec| !spec.is_public && long_form::is_short(spec))
+        && let Some(entry) = member(members_of(entries, "spec"), "isPublic")
+    {
+        return Err(vec![error(value_mark(entry), "spec.isPublic", short_form::NOT_PRIVATE)]);
+    }
+    Ok(document)
 }
 
 fn error(at: Mark, path: &str, message: impl Into<String>) -> Error {
@@ -127,7 +159,7 @@ fn kind(root: &Node<'_>) -> Result<Option<Kind>, Error> {
                 Some(of) => {
                     format!("this is a list, as `get` shows it; `octeliumctl export {of}` writes what can be applied")
                 }
-                None => format!("unknown kind {}{}", quote(text), did_you_mean(text, names().chain([POLICY_TEST]))),
+                None => format!("unknown kind {}{}", quote(text), kind_hint(text)),
             };
             error(at, "kind", message)
         }),
@@ -135,8 +167,26 @@ fn kind(root: &Node<'_>) -> Result<Option<Kind>, Error> {
     }
 }
 
+/// The end of the error message for an unknown kind, which may be a noun of the command line.
+fn kind_hint(text: &str) -> String {
+    match text.to_ascii_lowercase().as_str() {
+        "team" => "; a team is a `Namespace` with `spec.owners`".to_owned(),
+        "key" | "apikey" => "; a key is a `Credential` with `type: API_KEY`".to_owned(),
+        noun @ ("model" | "provider") => format!("; a {noun} is an item of a Service's `spec.config.llm.{noun}s`"),
+        _ => did_you_mean(text, Kind::ALL.iter().map(|kind| kind.name()).chain([POLICY_TEST])),
+    }
+}
+
 fn member<'e, 't>(entries: &'e [Entry<'t>], key: &str) -> Option<&'e Entry<'t>> {
     entries.iter().find(|entry| entry.key == key)
+}
+
+/// The members of the mapping at `key`, if there is one.
+fn members_of<'e, 't>(entries: &'e [Entry<'t>], key: &str) -> &'e [Entry<'t>] {
+    match member(entries, key).map(|entry| &entry.value.content) {
+        Some(Content::Mapping(members)) => members,
+        _ => &[],
+    }
 }
 
 /// The position to report for a value: that of its key if the value is empty or begins on a later line.
@@ -146,11 +196,12 @@ fn value_mark(entry: &Entry<'_>) -> Mark {
 
 /// Whether `spec.mode` uses `config.http`, so that its members may stand directly under `config`.
 fn http_mode(entries: &[Entry<'_>]) -> bool {
-    let mode = member(entries, "spec").and_then(|spec| match &spec.value.content {
-        Content::Mapping(entries) => member(entries, "mode"),
-        _ => None,
-    });
-    match mode.and_then(|mode| scalar::scalar(&mode.value)) {
+    let spec = members_of(entries, "spec");
+    let Some(mode) = member(spec, "mode") else {
+        let is_short = spec.iter().any(|entry| matches!(&*entry.key, "upstream" | "routes"));
+        return is_short && !members_of(spec, "config").iter().any(|entry| matches!(&*entry.key, "llm" | "mcp"));
+    };
+    match scalar::scalar(&mode.value) {
         Some(Scalar::Text(mode)) => matches!(mode, "HTTP" | "WEB" | "GRPC"),
         Some(Scalar::Integer(number)) => matches!(number, 3 | 8 | 9),
         _ => false,
@@ -345,11 +396,16 @@ impl<'s> Reader<'s> {
 
     fn field(&mut self, field: &FieldDescriptor, entry: &Entry<'_>, source_map: &mut SourceMap) -> Option<Value> {
         let node = &*entry.value;
+        if let Some(message) = short_form::wrong_shape(field, node) {
+            self.fail(value_mark(entry), message);
+            return None;
+        }
         if node.is_null() {
             let empty = match field.kind() {
                 _ if self.path == "metadata.name" && self.kind != Some(Kind::ClusterConfig) => {
                     ": every resource has a name"
                 }
+                _ if self.path == "spec" => "; write `spec: {}` for an empty one",
                 _ if field.is_list() => "; write `[]` for an empty list or leave the key out",
                 Type::Message(_) => "; write `{}` for an empty one or leave the key out",
                 _ => "; leave the key out",

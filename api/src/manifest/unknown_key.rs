@@ -2,7 +2,7 @@
 
 use prost_reflect::{FieldDescriptor, Kind as Type, MessageDescriptor};
 
-use super::alias;
+use super::{alias, short_form};
 use crate::{Kind, suggest::did_you_mean, validate};
 
 /// How many levels below a message a misplaced key is looked for.
@@ -21,6 +21,16 @@ pub(super) fn hint(kind: Option<Kind>, message: &MessageDescriptor, path: &str, 
     }
     if kind == Some(Kind::Service) && path == "spec" && key == "selector" {
         return "; Kustomize's `commonLabels` adds it, so use `labels` without `includeSelectors`".to_owned();
+    }
+    if kind == Some(Kind::Group) && path == "spec" && matches!(key, "members" | "users") {
+        return "; each User lists its Groups in `spec.groups`".to_owned();
+    }
+    if kind == Some(Kind::Credential) && path == "spec" && matches!(key, "model" | "models") {
+        return "; rules in `spec.authorization` limit a key, and `octeliumctl create key --model` writes them"
+            .to_owned();
+    }
+    if let Some(hint) = short_form::hint(message, key) {
+        return hint.to_owned();
     }
     let fields: Vec<_> = message.fields().collect();
     let names = || fields.iter().map(|field| field.name());

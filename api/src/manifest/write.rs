@@ -41,6 +41,7 @@ pub(super) fn tree(message: &DynamicMessage) -> Tree {
             let list = message.transcode_to::<prost_types::ListValue>().unwrap_or_default();
             Tree::List(list.values.into_iter().map(free).collect())
         }
+        "google.protobuf.Value" => message.transcode_to::<prost_types::Value>().map_or(Tree::Null, free),
         "google.protobuf.Struct" => message.transcode_to::<Struct>().map_or(Tree::Null, free_struct),
         _ => {
             let member = |(field, member): (FieldDescriptor, &Value)| {
@@ -58,7 +59,7 @@ fn resource(message: &DynamicMessage, member: &Value) -> Option<Tree> {
     Some(tree(&DynamicMessage::decode(kind.descriptor(), member.as_bytes()?.clone()).ok()?))
 }
 
-fn value(value: &Value, kind: &Kind) -> Tree {
+pub(super) fn value(value: &Value, kind: &Kind) -> Tree {
     match value {
         Value::Bool(value) => Tree::Bool(*value),
         Value::I32(value) => Tree::Integer((*value).into()),

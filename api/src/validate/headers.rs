@@ -8,7 +8,7 @@ use crate::{
     forward_headers, login, origin,
 };
 
-const IDENTITY_GROUPS_MAX: usize = 64;
+pub(crate) const IDENTITY_GROUPS_MAX: usize = 64;
 const FORWARDED_NAMES_MAX: usize = 64;
 const RULES_MAX: usize = 256;
 const STATUSES_MAX: usize = 64;

@@ -13,7 +13,7 @@ const STATUSES: [i32; 5] = [301, 302, 303, 307, 308];
 
 /// `http.path`. Its `regex` is compiled where it is used.
 pub(super) fn path(at: &str, block: &Path, report: &mut Report) {
-    let Path { add_prefix, remove_prefix, replace, regex, add_query, remove_query } = block;
+    let Path { add_prefix, remove_prefix, replace, regex, add_query, remove_query, is_mount } = block;
     query(&format!("{at}.addQuery"), add_query, !regex.is_empty(), report);
     plugins::prefixes(at, add_prefix, remove_prefix, report);
     report.length(&format!("{at}.regex"), regex, PATH_BYTES_MAX);
@@ -28,6 +28,9 @@ pub(super) fn path(at: &str, block: &Path, report: &mut Report) {
     }
     if !add_prefix.is_empty() || !remove_prefix.is_empty() {
         report.add(&at, "can't stand beside `addPrefix` or `removePrefix`");
+    }
+    if *is_mount {
+        report.add(&at, "can't stand beside `isMount`");
     }
     report.length(&at, replace, PATH_BYTES_MAX);
     let mut sample = replace.clone();

@@ -42,7 +42,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     exposure(spec, mode, report);
     values::attrs("spec.attrs", spec.attrs.as_ref(), report);
     if spec.config.is_none() && spec.dynamic_config.is_none() && !crate::route::is_routed(spec) {
-        report.add("spec", "needs `config` or `dynamicConfig`");
+        report.add("spec", "needs `upstream`, `routes`, `config` or `dynamicConfig`");
     }
     if let Some(config) = &spec.config {
         if !matches!(config.name.as_str(), "" | config::DEFAULT) {
@@ -83,7 +83,8 @@ fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
         report.add("spec.authorization.enableAnonymous", "needs `isAnonymous: true`");
     }
     if let Some(list) = &spec.authorization {
-        access::authorization("spec.authorization", &list.policies, &list.inline_policies, report);
+        let written = list.inline_policies.iter().take_while(|policy| !crate::allow::is_field(&policy.name)).count();
+        access::authorization("spec.authorization", &list.policies, &list.inline_policies[..written], report);
     }
 }
 

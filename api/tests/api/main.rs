@@ -1,6 +1,7 @@
 //! The resource model from outside: manifests, validation, generated code and compatibility. One binary, so that it is linked once.
 
 mod examples;
+mod fields;
 mod generated;
 mod levels;
 mod limits;
@@ -11,5 +12,6 @@ mod promises;
 #[cfg(feature = "explain")]
 mod reference;
 mod robust;
+mod short_form;
 mod teams;
 mod validate;

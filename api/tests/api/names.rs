@@ -54,13 +54,23 @@ fn every_grant_can_be_ended() {
         texts().into_iter().filter(|(_, class)| is_wanted(class)).map(|(name, _)| name).collect()
     };
     assert_eq!(with(OnDelete::Cascade), ["Credential.Spec.team"], "a new one needs code in the planner");
-    let revoked =
-        ["Budget.Spec.Exception.user", "Namespace.Spec.Team.Members.users", "Namespace.Spec.Team.SharedService.name"];
+    let revoked = [
+        "Budget.Spec.Exception.user",
+        "Namespace.Spec.Team.Members.users",
+        "Namespace.Spec.Team.SharedService.name",
+        "Service.Spec.Allow.groups",
+        "Service.Spec.Allow.teams",
+        "Service.Spec.Allow.users",
+    ];
     assert_eq!(with(OnDelete::Revoke), revoked, "a new one needs code in api/src/grants.rs, and an example here");
     let sam = json!({ "users": ["sam"] });
     let team = json!({ "owners": sam, "viewers": sam, "members": sam, "sharedServices": [{ "name": "ai" }] });
     let budget = json!({ "perUser": "1", "exceptions": [{ "user": "sam", "amount": "2" }] });
-    for (kind, spec) in [(Kind::Namespace, json!({ "team": team })), (Kind::Budget, budget)] {
+    let allow = json!({ "groups": ["staff"], "users": ["sam", "Sam@example.com"], "teams": ["blue"] });
+    let parts = json!([{ "allow": allow }]);
+    let http = json!({ "llm": { "providers": parts, "models": parts }, "mcp": { "servers": parts } });
+    let service = json!({ "allow": allow, "routes": parts, "config": { "http": http } });
+    for (kind, spec) in [(Kind::Namespace, json!({ "team": team })), (Kind::Budget, budget), (Kind::Service, service)] {
         let mut object = manifest::from_json(kind, &json!({ "metadata": { "name": "red" }, "spec": spec })).unwrap();
         grants::of(&object).iter().for_each(|grant| grants::remove(&mut object, &grant.grantee));
         assert_eq!(validate::names(&object, |_| true), []);

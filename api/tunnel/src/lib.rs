@@ -31,3 +31,6 @@ pub use tunnel::{End, Host, Path, Settings, Tunnel, WireGuard};
 /// Metadata of the call `Connect`, by which a client says that it can have two tunnels. Its node sends it `deleteGateway`
 /// before it stops. The client then opens the next tunnel, and keeps this one until the call ends.
 pub const MOVES: &str = "tunnel-moves";
+
+/// A client without a CA file adds this to its ALPN protocols, to get the control API's certificate from ACME. It is never selected.
+pub const ALPN_PUBLIC_CA: &[u8] = b"octelium-public-ca";

@@ -41,6 +41,8 @@ const BYTES_MAX: usize = 200_000;
 /// Those that no link leads to: searches that go through everything, and the longest ranges.
 const MORE_PAGES: &[&str] = &[
     "/",
+    "/?q=no-such-name",
+    "/keys",
     "/playground",
     "/console/services?q=no-such-name",
     "/console/people?q=no-such-name",
@@ -140,9 +142,11 @@ fn kind(link: &str) -> Vec<String> {
 fn create(node: &Node, file: &Path, services: usize, upstream: SocketAddr) -> Result<Vec<(String, usize)>> {
     let resource =
         |kind: &str, name: &str, spec: Value| json!({ "kind": kind, "metadata": { "name": name }, "spec": spec });
-    let service = |number| {
-        let config = json!({ "upstream": { "url": format!("http://{upstream}") } });
-        let spec = json!({ "mode": "HTTP", "isPublic": true, "authorization": { "policies": ["developers"] }, "config": config });
+    let url = format!("http://{upstream}");
+    let long = json!({ "mode": "HTTP", "isPublic": true, "authorization": { "policies": ["developers"] }, "config": { "upstream": { "url": url } } });
+    let short = json!({ "upstream": url, "allow": { "groups": ["dev"] } });
+    let service = |number: usize| {
+        let spec = [&short, &long][number % 2].clone();
         resource("Service", &format!("service-{number}"), spec)
     };
     for some in (0..services).map(service).collect::<Vec<_>>().chunks(SERVICES_PER_APPLY) {

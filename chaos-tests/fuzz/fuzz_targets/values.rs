@@ -55,6 +55,7 @@ fuzz_target!(|input: &[u8]| {
         b"amend" => models::amendments(one, second),
         b"amount" => texts::amount(one),
         b"approval" => access::approval(first, other),
+        b"assignment" => texts::assignment(one, other),
         b"certificate" => access::certificate(rest),
         b"error" => llm::diagnosis::check(first, second),
         b"etag" => messages::entity_tags(one),

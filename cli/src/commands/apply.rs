@@ -1,6 +1,7 @@
 //! `apply`: creates and updates resources from manifests. Either all of them change or none does.
 
 pub(super) mod prune;
+mod removals;
 pub(super) mod report;
 mod selection;
 pub(super) mod wait;
@@ -24,6 +25,7 @@ use crate::{
     manifests::DOCUMENTS_MAX,
     output::{self, Format},
     progress::Progress,
+    prompt::Terminal,
     rpc,
     session::Cluster,
     time::parse_span,
@@ -100,8 +102,20 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Do
     if !dry_run && !arguments.lockout.yes {
         prune::confirm(&pruned)?;
     }
+    let (mut request, targets) = request(&arguments.selection, &documents, &pruned, dry_run)?;
+    let terminal = Terminal::find(arguments.selection.reads_stdin()).filter(|_| !dry_run && !arguments.lockout.yes);
+    let is_previewed = terminal.is_some();
+    if let Some(terminal) = terminal {
+        let preview =
+            exchange(cluster, ApplyRequest { dry_run: true, ..request.clone() }, &documents, &targets).await?;
+        removals::confirm(terminal, preview, &mut request)?;
+    }
     let began = Instant::now();
-    let report = change(cluster, &arguments.selection, &documents, &pruned, dry_run).await?;
+    let response = exchange(cluster, request, &documents, &targets).await?;
+    if !is_previewed {
+        removals::warn(&response, dry_run);
+    }
+    let report = report(response, targets, dry_run)?;
     output::result(&match arguments.out {
         Some(format) => report.document(format)?,
         None => report.text(output::coloured()),
@@ -114,28 +128,28 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Do
     }
 }
 
-/// Writes `documents` and deletes `pruned` in one request.
+/// The request that writes `documents` and deletes `pruned`, and its targets.
 ///
 /// # Errors
-/// If the request is too large, or see [`submit`].
-pub async fn change(
-    cluster: &mut Cluster,
+/// If it is too large.
+pub fn request(
     selection: &Selection,
     documents: &[Document],
     pruned: &[Object],
     dry_run: bool,
-) -> anyhow::Result<Report> {
+) -> anyhow::Result<(ApplyRequest, Vec<Target>)> {
     let (changes, targets) = changes(documents, pruned)?;
     let bytes = changes.iter().map(Message::encoded_len).sum::<usize>();
     let request = ApplyRequest {
         dry_run,
         changes,
+        files: removals::files(selection, documents)?,
         take_over: selection.take_over,
         // The server adds a few hundred bytes to each resource.
         may_divide: bytes + 512 * targets.len() > ONE_CHANGE_BYTES,
         ..ApplyRequest::default()
     };
-    submit(cluster, request, documents, targets).await
+    Ok((request, targets))
 }
 
 /// The changes that write `documents` and delete `pruned`, and their targets.
@@ -162,28 +176,49 @@ pub fn changes(documents: &[Document], pruned: &[Object]) -> anyhow::Result<(Vec
 /// If the server is unreachable or refuses the change. Violations are printed with their positions.
 pub async fn submit(
     cluster: &mut Cluster,
-    mut request: ApplyRequest,
+    request: ApplyRequest,
     documents: &[Document],
     targets: Vec<Target>,
 ) -> anyhow::Result<Report> {
+    let dry_run = request.dry_run;
+    let response = exchange(cluster, request, documents, &targets).await?;
+    removals::warn(&response, dry_run);
+    report(response, targets, dry_run)
+}
+
+async fn exchange(
+    cluster: &mut Cluster,
+    mut request: ApplyRequest,
+    documents: &[Document],
+    targets: &[Target],
+) -> anyhow::Result<ApplyResponse> {
     cluster.authenticated().await?;
-    // With an id, a request takes effect once, however often it is retried.
-    request.request_id = uuid::Uuid::new_v4().to_string();
     let progress = (targets.len() >= DOCUMENTS_MANY)
         .then(|| Progress::start(format!("sending {}", count(targets.len(), "resource"))));
-    let response = send(cluster, &mut request).await;
+    let mut response = send(cluster, &mut request).await;
+    if response.as_ref().is_err_and(removals::is_unsupported) {
+        request.files.clear();
+        response = send(cluster, &mut request).await;
+        response.iter_mut().flat_map(|response| &mut response.results).for_each(removals::complete);
+    }
     drop(progress);
-    let response = response.map_err(|error| explain(error, documents, &targets, request.may_divide))?;
+    response.map_err(|error| explain(error, documents, targets, request.may_divide))
+}
+
+/// Prints the server's warnings, and matches its results with their targets.
+pub(super) fn report(response: ApplyResponse, targets: Vec<Target>, dry_run: bool) -> anyhow::Result<Report> {
     for result in &response.results {
         for warning in &result.warnings {
             output::warning(&format!("{} {}: {warning}", result.kind, result.name));
         }
     }
-    Report::new(targets, response, request.dry_run).context("the change was accepted, but the response is invalid")
+    Report::new(targets, response, dry_run).context("the change was accepted, but the response is invalid")
 }
 
 /// Sends the change. If the response is lost, the request is repeated: the server recognises it by its id.
-async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Result<ApplyResponse> {
+pub(super) async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> anyhow::Result<ApplyResponse> {
+    // With an id, a request takes effect once, however often it is retried.
+    request.request_id = uuid::Uuid::new_v4().to_string();
     let mut asked = 0;
     // If the server divides the change, a repeated request would fail for resources that the first one deleted.
     let may_repeat =
@@ -232,7 +267,12 @@ pub fn with_positions(mut error: anyhow::Error, documents: &[Document], targets:
 }
 
 /// The same, and adds to the error whether anything was changed.
-fn explain(error: anyhow::Error, documents: &[Document], targets: &[Target], may_divide: bool) -> anyhow::Error {
+pub(super) fn explain(
+    error: anyhow::Error,
+    documents: &[Document],
+    targets: &[Target],
+    may_divide: bool,
+) -> anyhow::Error {
     let error = with_positions(error, documents, targets);
     let Some(rpc_error) = error.downcast_ref::<rpc::Error>() else { return error };
     if rpc_error.is_unsent() {
@@ -251,7 +291,10 @@ fn locate(violation: &FieldViolation, documents: &[Document], targets: &[Target]
     let Some((index, path)) = change_of(&violation.field) else { return violation.to_string() };
     match (documents.get(index), targets.get(index)) {
         (Some(document), _) => document.located(path, &violation.description),
-        // A resource to delete has no manifest.
+        // A resource to delete, or one whose fields are set, has no manifest.
+        (None, Some(target)) if path.starts_with("spec") || path.starts_with("metadata") => {
+            format!("{} {}: {path}: {}", target.kind, target.name, violation.description)
+        }
         (None, Some(target)) => format!("{} {}: {}", target.kind, target.name, violation.description),
         (None, None) => violation.to_string(),
     }

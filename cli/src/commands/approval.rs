@@ -1,4 +1,4 @@
-//! `approval`: lists, shows, approves and rejects the requests that wait for a person.
+//! Lists, shows, approves and rejects the requests that wait for a person.
 
 use std::time::SystemTime;
 
@@ -16,10 +16,11 @@ use octelium_mcp::canonical::pretty;
 use crate::{
     UsageError,
     exit::{self, Exit},
+    listing::{Listing, Out, Row, Verb, View},
     output::{self, Format, plain},
     prompt,
     session::Cluster,
-    table, time,
+    time,
 };
 
 const COLUMNS: [&str; 7] = ["ID", "State", "User", "Service", "Request", "Age", "Expires In"];
@@ -29,7 +30,7 @@ const HEX_LINE_BYTES: usize = 16;
 /// With its number, a line of content fits 80 columns.
 const LINE_CHARACTERS: usize = 72;
 
-/// The subcommand.
+/// `octelium approval`, which is also the earlier spelling in `octeliumctl`.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -75,9 +76,27 @@ struct Which {
     id: String,
 }
 
-fn parse_id(text: &str) -> Result<String, String> {
+/// Which requests to print.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    /// An approval's ID, a beginning that no other has, or its link. Default: yours, and those that you may decide
+    #[arg(value_parser = parse_id)]
+    id: Option<String>,
+    /// Also those that are decided, until they expire
+    #[arg(long, conflicts_with = "id")]
+    all: bool,
+    #[command(flatten)]
+    view: View,
+}
+
+/// Reads an ID, or the link that ends with it.
+///
+/// # Errors
+/// If it is neither.
+pub fn parse_id(text: &str) -> Result<String, String> {
     let id = text.rsplit('/').next().filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-    id.map(str::to_ascii_lowercase).ok_or_else(|| "an ID has letters and digits; `approval list` shows them".to_owned())
+    id.map(str::to_ascii_lowercase)
+        .ok_or_else(|| "an ID has letters and digits, as in the list of approvals".to_owned())
 }
 
 /// Runs the subcommand.
@@ -85,21 +104,51 @@ fn parse_id(text: &str) -> Result<String, String> {
 /// # Errors
 /// If there is no such approval, the Session can't decide it, or the person says no.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (approval, decision, reason) = match &arguments.command {
-        None => return list(cluster, false, arguments.out).await,
-        Some(Command::List { all }) => return list(cluster, *all, arguments.out).await,
-        Some(Command::Show(which)) => return print(&get(cluster, which).await?, arguments.out, details),
-        Some(Command::Reject { which, reason }) => (get(cluster, which).await?, Decision::Reject, reason.clone()),
-        Some(Command::Approve { which, yes }) => {
-            let approval = get(cluster, which).await?;
-            confirm(&approval, *yes, arguments.out.is_none())?;
-            (approval, Decision::Approve, None)
-        }
-    };
-    let request =
-        DecideApprovalRequest { id: approval.id, decision: decision.into(), reason: reason.unwrap_or_default() };
+    let out = arguments.out;
+    let view = View { out: out.map(Out::Document), no_headers: false };
+    match &arguments.command {
+        None => list(cluster, false, &view, Verb::Get).await,
+        Some(Command::List { all }) => list(cluster, *all, &view, Verb::Get).await,
+        Some(Command::Show(which)) => print(&find(cluster, &which.id).await?, out, details),
+        Some(Command::Reject { which, reason }) => reject(cluster, &which.id, reason.as_deref(), out).await,
+        Some(Command::Approve { which, yes }) => approve(cluster, &which.id, *yes, out).await,
+    }
+}
+
+/// Prints one request, or a list.
+///
+/// # Errors
+/// If there is no such approval, or the server refuses.
+pub async fn get(cluster: &mut Cluster, Get { id, all, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let Some(id) = id else { return list(cluster, *all, view, verb).await };
+    let approval = find(cluster, id).await?;
+    let (rows, document) = (vec![row(&approval, verb)], manifest::message_to_json(&approval));
+    view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "" })
+}
+
+/// Shows a request, and lets it through once.
+///
+/// # Errors
+/// As [`run`].
+pub async fn approve(cluster: &mut Cluster, id: &str, yes: bool, out: Option<Format>) -> anyhow::Result<()> {
+    let approval = find(cluster, id).await?;
+    confirm(&approval, yes, out.is_none())?;
+    let request = DecideApprovalRequest { id: approval.id, decision: Decision::Approve.into(), reason: String::new() };
+    decide(cluster, request, out).await
+}
+
+/// Refuses a request.
+///
+/// # Errors
+/// As [`run`].
+pub async fn reject(cluster: &mut Cluster, id: &str, reason: Option<&str>, out: Option<Format>) -> anyhow::Result<()> {
+    let (id, reason) = (find(cluster, id).await?.id, reason.unwrap_or_default().to_owned());
+    decide(cluster, DecideApprovalRequest { id, decision: Decision::Reject.into(), reason }, out).await
+}
+
+async fn decide(cluster: &mut Cluster, request: DecideApprovalRequest, out: Option<Format>) -> anyhow::Result<()> {
     let decided = cluster.user(async |user| user.decide_approval(request.clone()).await).await?;
-    print(&decided, arguments.out, |decided| match decided.state() {
+    print(&decided, out, |decided| match decided.state() {
         State::Rejected => format!("Rejected {}\n", decided.id),
         State::Pending => format!("You have approved {}, but it still waits: {}\n", decided.id, obstacle(decided)),
         State::Used => format!("Approved {}, and it was let through\n", decided.id),
@@ -134,7 +183,9 @@ fn confirm(approval: &Approval, yes: bool, is_for_person: bool) -> anyhow::Resul
         return if is_for_person { print(approval, None, details) } else { Ok(()) };
     }
     if !prompt::possible() {
-        return Err(UsageError("there is no terminal to confirm it: read it with `show`, and pass --yes".into()).into());
+        let show = if crate::program() == "octelium" { "approval show" } else { "describe approval" };
+        let text = format!("there is no terminal to confirm it: read it with `{show}`, and pass --yes");
+        return Err(UsageError(text).into());
     }
     // Beside the question, also if stdout is redirected.
     output::diagnostic(&details(approval));
@@ -144,8 +195,8 @@ fn confirm(approval: &Approval, yes: bool, is_for_person: bool) -> anyhow::Resul
     }
 }
 
-async fn get(cluster: &mut Cluster, Which { id }: &Which) -> anyhow::Result<Approval> {
-    let mut request = GetApprovalRequest { id: id.clone() };
+async fn find(cluster: &mut Cluster, id: &str) -> anyhow::Result<Approval> {
+    let mut request = GetApprovalRequest { id: id.to_owned() };
     if id.len() < ID_CHARACTERS {
         let all = cluster.user(async |user| user.list_approval(ListApprovalRequest { all: true }).await).await?;
         match all.items.iter().filter(|approval| approval.id.starts_with(id)).collect::<Vec<_>>()[..] {
@@ -157,19 +208,29 @@ async fn get(cluster: &mut Cluster, Which { id }: &Which) -> anyhow::Result<Appr
     cluster.user(async |user| user.get_approval(request.clone()).await).await
 }
 
-async fn list(cluster: &mut Cluster, all: bool, out: Option<Format>) -> anyhow::Result<()> {
-    let list = cluster.user(async |user| user.list_approval(ListApprovalRequest { all }).await).await?;
+async fn list(cluster: &mut Cluster, all: bool, view: &View, verb: Verb) -> anyhow::Result<()> {
+    let mut list = cluster.user(async |user| user.list_approval(ListApprovalRequest { all }).await).await?;
     if list.has_more {
         output::warning(&format!("only the newest {} are shown", list.items.len()));
     }
-    Ok(output::result(&match out {
-        Some(format) => output::document(&manifest::message_to_json(&list), format)?,
-        None if list.items.is_empty() => {
-            output::note("no request waits for you");
-            String::new()
+    if list.items.is_empty() && view.is_for_person() {
+        output::note("no request waits for you");
+    }
+    if verb == Verb::Describe {
+        // A list lacks the requests' content.
+        for approval in &mut list.items {
+            *approval = find(cluster, &approval.id).await?;
         }
-        None => table::text(&COLUMNS, list.items.iter().map(cells).collect()),
-    })?)
+    }
+    let rows = list.items.iter().map(|approval| row(approval, verb)).collect();
+    view.print(verb, Listing { columns: &COLUMNS, rows, document: manifest::message_to_json(&list), empty: "" })
+}
+
+fn row(approval: &Approval, verb: Verb) -> Row {
+    match verb {
+        Verb::Get => Row::new(&approval.id, cells(approval)),
+        Verb::Describe => Row { details: details(approval), ..Row::new(&approval.id, Vec::new()) },
+    }
 }
 
 /// A caller's text on one line, with all its characters visible.

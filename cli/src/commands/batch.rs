@@ -1,4 +1,4 @@
-//! `batch`: shows the batches at providers that aren't charged yet, and frees what one holds.
+//! Shows the batches at providers that aren't charged yet, and frees what one holds.
 
 use std::time::SystemTime;
 
@@ -8,14 +8,15 @@ use serde_json::{Value, json};
 
 use super::{rate_limit::amounts, usage::dollars};
 use crate::{
-    output::{self, Format},
+    listing::{self, Listing, Row, Verb, View},
+    output,
     session::Cluster,
-    table, time,
+    time,
 };
 
 const COLUMNS: [&str; 8] = ["ID", "User", "Service", "At provider", "Requests", "Held", "Age", "Problem"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -25,19 +26,29 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the batches that are not charged yet, the oldest first
-    List {
-        /// Only those of this User
-        #[arg(long)]
-        user: Option<String>,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    List(Get),
     /// Free what a batch holds of budgets. It keeps running, and is charged if it has results
-    Release {
-        /// Its ID in `batch list`
-        id: String,
-    },
+    Release(Release),
+}
+
+/// Which batches.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    /// Only the batches with these IDs
+    #[arg(value_name = "ID")]
+    ids: Vec<String>,
+    /// Only those of this User
+    #[arg(long)]
+    user: Option<String>,
+    #[command(flatten)]
+    view: View,
+}
+
+/// Which batch.
+#[derive(Debug, clap::Args)]
+pub struct Release {
+    /// Its ID in `get batches`
+    id: String,
 }
 
 /// Runs the subcommand.
@@ -45,31 +56,38 @@ enum Command {
 /// # Errors
 /// If there is no such batch, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let text = match &arguments.command {
-        Command::List { user, out } => {
-            let request = ListBatchesRequest { user: user.clone().unwrap_or_default() };
-            let found = cluster.control(async |control| control.list_batches(request.clone()).await).await?;
-            let (batches, total, now) = (found.batches, found.total, SystemTime::now());
-            if total > batches.len() as u64 {
-                output::warning(&format!("these are {} of {total} batches; select some with --user", batches.len()));
-            }
-            match out {
-                Some(format) => {
-                    let items: Vec<_> = batches.iter().map(document).collect();
-                    output::document(&json!({ "items": items, "total": total }), *format)?
-                }
-                None if batches.is_empty() => "No batch is pending\n".to_owned(),
-                None => table::text(&COLUMNS, batches.into_iter().map(|batch| cells(batch, now)).collect()),
-            }
-        }
-        Command::Release { id } => {
-            let request = ReleaseBatchRequest { id: id.clone() };
-            let done = cluster.control(async |control| control.release_batch(request.clone()).await).await?;
-            let freed = done.batch.and_then(|batch| amounts(batch.held_micro_dollars, batch.held_tokens));
-            freed.map_or_else(|| "Nothing to release\n".to_owned(), |freed| format!("Released {freed}\n"))
-        }
-    };
-    Ok(output::result(&text)?)
+    match &arguments.command {
+        Command::List(arguments) => get(cluster, arguments, Verb::Get).await,
+        Command::Release(arguments) => release(cluster, arguments).await,
+    }
+}
+
+/// Prints the batches, the oldest first.
+///
+/// # Errors
+/// If the server refuses.
+pub async fn get(cluster: &mut Cluster, Get { user, ids, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let request = ListBatchesRequest { user: user.clone().unwrap_or_default() };
+    let found = cluster.control(async |control| control.list_batches(request.clone()).await).await?;
+    let (mut batches, total, now) = (found.batches, found.total, SystemTime::now());
+    if total > batches.len() as u64 {
+        output::warning(&format!("these are {} of {total} batches; select some with --user", batches.len()));
+    }
+    listing::select("batch", &mut batches, ids, |batch| &batch.id)?;
+    let document = json!({ "items": batches.iter().map(document).collect::<Value>(), "total": total });
+    let rows = batches.iter().map(|batch| Row::new(&batch.id, cells(batch.clone(), now))).collect();
+    view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "No batch is pending\n" })
+}
+
+/// Frees what a batch holds.
+///
+/// # Errors
+/// If the server refuses.
+pub async fn release(cluster: &mut Cluster, Release { id }: &Release) -> anyhow::Result<()> {
+    let request = ReleaseBatchRequest { id: id.clone() };
+    let done = cluster.control(async |control| control.release_batch(request.clone()).await).await?;
+    let freed = done.batch.and_then(|batch| amounts(batch.held_micro_dollars, batch.held_tokens));
+    Ok(output::result(&freed.map_or_else(|| "Nothing to release\n".to_owned(), |freed| format!("Released {freed}\n")))?)
 }
 
 fn cells(batch: PendingBatch, now: SystemTime) -> Vec<String> {

@@ -1,21 +1,23 @@
-//! `cache`: purges stored responses, and shows what the caches hold.
+//! Purges stored responses, and shows what the caches hold.
 
 use std::time::Duration;
 
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
+use clap_complete::ArgValueCompleter;
 use octelium_api::control::{CacheStats, GetCacheStatsRequest, GetCacheStatsResponse, PurgeCacheRequest};
 use serde_json::{Value, json};
 
 use super::apply::wait;
 use crate::{
-    output::{self, Format},
+    listing::{Listing, Row, Verb, View},
+    names, output,
     session::Cluster,
-    table, targets, time,
+    targets, time,
 };
 
 const COLUMNS: [&str; 7] = ["Service", "Entries", "Bytes", "Hits", "Revalidations", "Misses", "Bypasses"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -25,33 +27,40 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Remove a Service's cached responses on all nodes. With flags, remove only those that match every flag
-    Purge {
-        /// The name of the Service
-        #[arg(value_parser = targets::service_name)]
-        service: String,
-        /// Only responses for this path, with any query. `/a/*` matches every path that starts with `/a/`
-        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-        path: Option<String>,
-        /// Only responses with this tag in `Cache-Tag` or `Surrogate-Key`
-        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-        tag: Option<String>,
-        /// Only responses for which the plugin's `key` returned this text
-        #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-        key: Option<String>,
-        /// Wait until no reachable node serves the responses. Exits with 8 after TIMEOUT (default: 60s)
-        #[arg(long, value_name = "TIMEOUT", value_parser = time::parse_span)]
-        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
-        wait: Option<Duration>,
-    },
+    Purge(Delete),
     /// Show the size of the caches, and their hits and misses since the nodes started
-    Stats {
-        /// Only this Service
-        #[arg(value_parser = targets::service_name)]
-        service: Option<String>,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Stats(Get),
+}
+
+/// Which responses.
+#[derive(Debug, clap::Args)]
+pub struct Delete {
+    /// The name of the Service
+    #[arg(value_parser = targets::service_name, add = ArgValueCompleter::new(names::complete))]
+    service: String,
+    /// Only responses for this path, with any query. `/a/*` matches every path that starts with `/a/`
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    path: Option<String>,
+    /// Only responses with this tag in `Cache-Tag` or `Surrogate-Key`
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    tag: Option<String>,
+    /// Only responses for which the plugin's `key` returned this text
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Wait until no reachable node serves the responses. Exits with 8 after TIMEOUT (default: 60s)
+    #[arg(long, value_name = "TIMEOUT", value_parser = time::parse_span)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
+    wait: Option<Duration>,
+}
+
+/// Which caches.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    /// Only this Service
+    #[arg(value_parser = targets::service_name, add = ArgValueCompleter::new(names::complete))]
+    service: Option<String>,
+    #[command(flatten)]
+    view: View,
 }
 
 /// Runs the subcommand.
@@ -60,32 +69,42 @@ enum Command {
 /// If there is no such Service, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
-        Command::Purge { service, path, tag, key, wait } => {
-            let [path, tag, key] = [path, tag, key].map(|text| text.clone().unwrap_or_default());
-            let request = PurgeCacheRequest { service: service.clone(), path, tag, key };
-            let done = cluster.control(async |control| control.purge_cache(request.clone()).await).await?;
-            if let Some(timeout) = wait {
-                wait::until(cluster, done.index, &[], *timeout).await?;
-            }
-            Ok(output::result(&format!("Cache of Service {service} purged\n"))?)
-        }
-        Command::Stats { service, out } => {
-            let request = GetCacheStatsRequest { service: service.clone().unwrap_or_default() };
-            let stats = cluster.control(async |control| control.get_cache_stats(request.clone()).await).await?;
-            if stats.silent_nodes > 0 {
-                let all = stats.nodes + stats.silent_nodes;
-                output::warning(&format!(
-                    "these are the figures of {} of {all} nodes: the others did not respond",
-                    stats.nodes
-                ));
-            }
-            Ok(output::result(&match out {
-                Some(format) => output::document(&document(&stats), *format)?,
-                None if stats.services.is_empty() => "No request has used the cache\n".to_owned(),
-                None => table::text(&COLUMNS, stats.services.iter().map(cells).collect()),
-            })?)
-        }
+        Command::Purge(arguments) => delete(cluster, arguments).await,
+        Command::Stats(arguments) => get(cluster, arguments, Verb::Get).await,
     }
+}
+
+/// Purges the responses.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn delete(cluster: &mut Cluster, Delete { service, path, tag, key, wait }: &Delete) -> anyhow::Result<()> {
+    let [path, tag, key] = [path, tag, key].map(|text| text.clone().unwrap_or_default());
+    let request = PurgeCacheRequest { service: service.clone(), path, tag, key };
+    let done = cluster.control(async |control| control.purge_cache(request.clone()).await).await?;
+    if let Some(timeout) = wait {
+        wait::until(cluster, done.index, &[], *timeout).await?;
+    }
+    Ok(output::result(&format!("Cache of Service {service} purged\n"))?)
+}
+
+/// Prints the statistics.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let request = GetCacheStatsRequest { service: service.clone().unwrap_or_default() };
+    let stats = cluster.control(async |control| control.get_cache_stats(request.clone()).await).await?;
+    if stats.silent_nodes > 0 {
+        let all = stats.nodes + stats.silent_nodes;
+        output::warning(&format!(
+            "these are the figures of {} of {all} nodes: the others did not respond",
+            stats.nodes
+        ));
+    }
+    let rows = stats.services.iter().map(|one| Row::new(&one.service, cells(one))).collect();
+    let empty = "No request has used the cache\n";
+    view.print(verb, Listing { columns: &COLUMNS, rows, document: document(&stats), empty })
 }
 
 fn cells(stats: &CacheStats) -> Vec<String> {

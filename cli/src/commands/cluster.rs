@@ -1,7 +1,7 @@
-//! `cluster`: the nodes, how they are, and how they leave.
+//! The nodes, how they are, and how they leave.
 
 mod archive;
-mod rotate;
+pub mod rotate;
 
 use std::time::Duration;
 
@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 use crate::{
     UsageError,
     exit::{self, Exit},
-    output::{self, Format, plain},
+    listing::{Listing, Row, Verb, View},
+    output::{self, plain},
     prompt,
     session::Cluster,
-    table, time,
+    time,
 };
 
 /// `--watch` asks this often.
@@ -28,7 +29,7 @@ const PREFIX_MIN: usize = 4;
 const COLUMNS: [&str; 11] =
     ["Node", "Address", "Role", "Health", "Gossip", "Log", "Lag", "Applied", "Version", "Up", "Skew"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -38,35 +39,45 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List the nodes with their role, health and position in the log, and show whether backups are running
-    Status {
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-        /// Print the list again whenever it changes
-        #[arg(short, long)]
-        watch: bool,
-    },
+    Status(Get),
     /// Hand over the leadership and vote of a node before you stop or remove it
     Drain(NodeArguments),
     /// Undo `drain`
     Undrain(NodeArguments),
     /// Remove a node permanently. It can join again only as a new node
-    Remove {
-        #[command(flatten)]
-        which: NodeArguments,
-        /// Do not ask for confirmation if the id is abbreviated
-        #[arg(short, long)]
-        yes: bool,
-        /// Remove it even if it has calls to models in flight, which are then never charged, or records that it can't archive
-        #[arg(long)]
-        force: bool,
-    },
+    Remove(Delete),
     /// Replace the cluster's keys while it serves
     Rotate(rotate::Arguments),
 }
 
+/// Which nodes to print.
 #[derive(Debug, clap::Args)]
-struct NodeArguments {
+pub struct Get {
+    /// Only the node with this id, address or host
+    node: Option<String>,
+    #[command(flatten)]
+    view: View,
+    /// Print the list again whenever it changes
+    #[arg(short, long)]
+    pub watch: bool,
+}
+
+/// Which node to remove.
+#[derive(Debug, clap::Args)]
+pub struct Delete {
+    #[command(flatten)]
+    which: NodeArguments,
+    /// Do not ask for confirmation if the id is abbreviated
+    #[arg(short, long)]
+    yes: bool,
+    /// Remove it even if it has calls to models in flight, which are then never charged, or records that it can't archive
+    #[arg(long)]
+    force: bool,
+}
+
+/// Which node.
+#[derive(Debug, clap::Args)]
+pub struct NodeArguments {
     /// The node's id, address, host or Gateway name, or a unique prefix of its id with at least 4 characters
     node: String,
 }
@@ -74,7 +85,7 @@ struct NodeArguments {
 impl Arguments {
     /// Whether it goes on until somebody ends it.
     pub fn watches(&self) -> bool {
-        matches!(self.command, Command::Status { watch: true, .. })
+        matches!(self.command, Command::Status(Get { watch: true, .. }))
     }
 }
 
@@ -84,33 +95,56 @@ impl Arguments {
 /// If there is no such node, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
-        Command::Status { out, watch: true } => tokio::select! {
-            ended = follow(cluster, *out) => ended,
-            interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
-        },
-        Command::Status { out, watch: false } => {
-            let nodes = nodes(cluster).await?;
-            Ok(output::result(&shown(&nodes, *out)?)?)
-        }
+        Command::Status(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Rotate(arguments) => Box::pin(rotate::run(cluster, arguments)).await,
         Command::Drain(which) => drain(cluster, which, true).await,
         Command::Undrain(which) => drain(cluster, which, false).await,
-        Command::Remove { which, yes, force } => {
-            let (node, is_whole) = find(cluster, which).await?;
-            if !is_whole && !yes {
-                agree(&node, which)?;
-            }
-            let id = node.id;
-            let request = RemoveNodeRequest { id: id.clone(), force: *force };
-            cluster.control(async |control| control.remove_node(request.clone()).await).await?;
-            Ok(output::result(&format!(
-                "Node {id} removed; stop it, and empty its data directory before it joins again\n"
-            ))?)
-        }
+        Command::Remove(arguments) => delete(cluster, arguments).await,
     }
 }
 
-async fn drain(cluster: &mut Cluster, which: &NodeArguments, is_drained: bool) -> anyhow::Result<()> {
+/// Prints the nodes.
+///
+/// # Errors
+/// As [`run`].
+pub async fn get(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
+    if !arguments.watch {
+        return Ok(output::result(&shown(&selected(cluster, arguments).await?, &arguments.view, verb)?)?);
+    }
+    tokio::select! {
+        ended = follow(cluster, arguments, verb) => ended,
+        interrupted = tokio::signal::ctrl_c() => Ok(interrupted?),
+    }
+}
+
+async fn selected(cluster: &mut Cluster, arguments: &Get) -> anyhow::Result<Nodes> {
+    let mut all = nodes(cluster).await?;
+    if let Some(wanted) = &arguments.node {
+        all.nodes = vec![choose(all.nodes, wanted)?.0];
+    }
+    Ok(all)
+}
+
+/// Removes a node.
+///
+/// # Errors
+/// As [`run`].
+pub async fn delete(cluster: &mut Cluster, Delete { which, yes, force }: &Delete) -> anyhow::Result<()> {
+    let (node, is_whole) = find(cluster, which).await?;
+    if !is_whole && !yes {
+        agree(&node, which)?;
+    }
+    let id = node.id;
+    let request = RemoveNodeRequest { id: id.clone(), force: *force };
+    cluster.control(async |control| control.remove_node(request.clone()).await).await?;
+    Ok(output::result(&format!("Node {id} removed; stop it, and empty its data directory before it joins again\n"))?)
+}
+
+/// Drains a node, or undoes that.
+///
+/// # Errors
+/// As [`run`].
+pub async fn drain(cluster: &mut Cluster, which: &NodeArguments, is_drained: bool) -> anyhow::Result<()> {
     let id = find(cluster, which).await?.0.id;
     let request = SetNodeDrainedRequest { id: id.clone(), is_drained };
     cluster.control(async |control| control.set_node_drained(request.clone()).await).await?;
@@ -179,11 +213,11 @@ fn agree(node: &Node, which: &NodeArguments) -> anyhow::Result<()> {
     Err(exit::Error::new(Exit::Failed, "nothing was changed").into())
 }
 
-async fn follow(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<()> {
+async fn follow(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
     let mut last = String::new();
     loop {
-        let nodes = nodes(cluster).await?;
-        let (now, text) = (essence(&nodes), shown(&nodes, out)?);
+        let nodes = selected(cluster, arguments).await?;
+        let (now, text) = (essence(&nodes), shown(&nodes, &arguments.view, verb)?);
         if now != last && !output::part(&text)? {
             return Ok(());
         }
@@ -202,15 +236,14 @@ fn essence(nodes: &Nodes) -> String {
         + &nodes.archive.as_ref().map(archive::essence).unwrap_or_default()
 }
 
-fn shown(nodes: &Nodes, out: Option<Format>) -> anyhow::Result<String> {
-    match out {
-        Some(format) => output::document(&document(nodes), format),
-        None => {
-            let table = table::text(&COLUMNS, nodes.nodes.iter().map(cells).collect())
-                + &nodes.archive.as_ref().map(archive::text).unwrap_or_default();
-            Ok(if nodes.warning.is_empty() { table } else { format!("{}\n{table}", plain(&nodes.warning)) })
-        }
+fn shown(nodes: &Nodes, view: &View, verb: Verb) -> anyhow::Result<String> {
+    let rows = nodes.nodes.iter().map(|node| Row::new(&node.id, cells(node))).collect();
+    let text = view.text(verb, Listing { columns: &COLUMNS, rows, document: document(nodes), empty: "" })?;
+    if !view.is_for_person() {
+        return Ok(text);
     }
+    let text = text + &nodes.archive.as_ref().map(archive::text).unwrap_or_default();
+    Ok(if nodes.warning.is_empty() { text } else { format!("{}\n{text}", plain(&nodes.warning)) })
 }
 
 fn cells(node: &Node) -> Vec<String> {

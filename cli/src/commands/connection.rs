@@ -1,20 +1,22 @@
-//! `connection`: lists and ends the tokens that people have given the gateway for upstreams.
+//! Lists and ends the tokens that people have given the gateway for upstreams.
 
 use std::time::SystemTime;
 
 use clap::{ArgGroup, Subcommand};
+use clap_complete::ArgValueCompleter;
 use octelium_api::control::{DeleteConnectionsRequest, ListConnectionsRequest, UserConnection};
 use serde_json::{Value, json};
 
 use crate::{
-    output::{self, Format},
+    listing::{Listing, Row, Verb, View},
+    names, output,
     session::Cluster,
-    table, targets, time,
+    targets, time,
 };
 
 const COLUMNS: [&str; 6] = ["User", "Service", "Provider", "Upstream", "Age", "Renewed"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -24,22 +26,32 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// List connections. Their tokens are never shown
-    Get {
-        #[command(flatten)]
-        selection: Selection,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Get(Get),
     /// End the connections at a Service, those of a User, or both. Their providers are asked to revoke the tokens
-    #[command(group = ArgGroup::new("which").args(["service", "user"]).required(true).multiple(true))]
-    Delete(Selection),
+    Delete(Delete),
+}
+
+/// Which connections to end.
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("which").args(["service", "user"]).required(true).multiple(true))]
+pub struct Delete {
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// Which connections to print.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    view: View,
 }
 
 #[derive(Debug, clap::Args)]
 struct Selection {
     /// Only those at this Service
-    #[arg(value_parser = targets::service_name)]
+    #[arg(value_parser = targets::service_name, add = ArgValueCompleter::new(names::complete))]
     service: Option<String>,
     /// Only those of this User
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -51,13 +63,29 @@ struct Selection {
 /// # Errors
 /// If there is no such User or Service, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (Command::Get { selection, .. } | Command::Delete(selection)) = &arguments.command;
+    match &arguments.command {
+        Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
+        Command::Delete(arguments) => delete(cluster, arguments).await,
+    }
+}
+
+/// Ends the connections.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn delete(cluster: &mut Cluster, Delete { selection }: &Delete) -> anyhow::Result<()> {
     let (user, service) = (selection.user.clone().unwrap_or_default(), selection.service.clone().unwrap_or_default());
-    let Command::Get { out, .. } = &arguments.command else {
-        let request = DeleteConnectionsRequest { user, service };
-        let count = cluster.control(async |control| control.delete_connections(request.clone()).await).await?.count;
-        return Ok(output::result(&format!("{count} connection(s) ended\n"))?);
-    };
+    let request = DeleteConnectionsRequest { user, service };
+    let count = cluster.control(async |control| control.delete_connections(request.clone()).await).await?.count;
+    Ok(output::result(&format!("{count} connection(s) ended\n"))?)
+}
+
+/// Prints the connections, never with their tokens.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn get(cluster: &mut Cluster, Get { selection, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let (user, service) = (selection.user.clone().unwrap_or_default(), selection.service.clone().unwrap_or_default());
     let request = ListConnectionsRequest { user, service };
     let all = cluster.control(async |control| control.list_connections(request.clone()).await).await?;
     if all.total > all.connections.len() as u64 {
@@ -67,14 +95,11 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             all.total
         ));
     }
-    Ok(output::result(&match out {
-        Some(format) => {
-            let connections: Value = all.connections.iter().map(document).collect();
-            output::document(&json!({ "connections": connections, "total": all.total }), *format)?
-        }
-        None if all.connections.is_empty() => "no connection found\n".to_owned(),
-        None => table::text(&COLUMNS, all.connections.iter().map(cells).collect()),
-    })?)
+    let document =
+        json!({ "connections": all.connections.iter().map(document).collect::<Value>(), "total": all.total });
+    let rows =
+        all.connections.iter().map(|one| Row::new(&format!("{}/{}", one.service, one.user), cells(one))).collect();
+    view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "no connection found\n" })
 }
 
 fn cells(one: &UserConnection) -> Vec<String> {

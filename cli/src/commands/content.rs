@@ -1,4 +1,4 @@
-//! `content`: erases a User's prompts, answers and stored conversations.
+//! `delete content`: erases a User's prompts, answers and stored conversations.
 
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 use octelium_api::{control::EraseContentRequest, manifest};
@@ -9,7 +9,7 @@ use crate::{
     session::Cluster,
 };
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -19,14 +19,18 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Erase a User's recorded prompts, answers and stored conversations on all nodes, for good. Access records stay
-    Erase {
-        /// The name or email address of the User, which may be deleted
-        #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-        user: String,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Erase(Delete),
+}
+
+/// Whose content.
+#[derive(Debug, clap::Args)]
+pub struct Delete {
+    /// The name or email address of the User, which may be deleted
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    user: String,
+    /// Print the result in this format
+    #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
+    out: Option<Format>,
 }
 
 /// Runs the subcommand.
@@ -34,7 +38,15 @@ enum Command {
 /// # Errors
 /// If the User is unknown, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let Command::Erase { user, out } = &arguments.command;
+    let Command::Erase(arguments) = &arguments.command;
+    delete(cluster, arguments).await
+}
+
+/// Erases the content.
+///
+/// # Errors
+/// As [`run`].
+pub async fn delete(cluster: &mut Cluster, Delete { user, out }: &Delete) -> anyhow::Result<()> {
     let request = EraseContentRequest { user: user.clone() };
     let done = cluster.control(async |control| control.erase_content(request.clone()).await).await?;
     let (user, erased) = (plain(&done.user), done.erased_nodes.len());

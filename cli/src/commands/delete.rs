@@ -1,5 +1,7 @@
 //! `delete`: deletes resources by name, or those that manifests describe.
 
+mod noun;
+
 use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::bail;
@@ -27,7 +29,10 @@ use crate::{
 /// What to delete.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("first", |first| first.required(false).required_unless_present("filename")))]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Arguments {
+    #[command(subcommand)]
+    noun: Option<noun::Noun>,
     #[command(flatten)]
     words: Words,
     /// Delete the resources that this file, directory or `-` (stdin) describes, as one change. Repeatable
@@ -47,6 +52,12 @@ pub struct Arguments {
 /// # Errors
 /// If any resource wasn't deleted.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    if let Some(noun) = &arguments.noun {
+        return noun::run(cluster, noun).await;
+    }
+    if arguments.words.means_team() {
+        return Err(UsageError("delete teams in a command of their own: `delete team NAME NAME`".into()).into());
+    }
     let from_manifests = !arguments.filename.is_empty();
     let mut ids = if from_manifests { described(arguments)? } else { arguments.words.named()? };
     for (_, name) in ids.iter_mut().filter(|(kind, _)| *kind == Kind::User && !from_manifests) {

@@ -4,10 +4,14 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use octelium_api::{Kind, Object, manifest, meta::CommonListOptions};
 
+use super::get::{form::Form, noun::Noun};
 use crate::{
     columns::{self, Site},
     exit::Failures,
-    keys, names,
+    keys,
+    kinds::Page,
+    listing::{self, Verb, View},
+    names,
     output::{self, plain},
     pages,
     session::Cluster,
@@ -16,9 +20,21 @@ use crate::{
 
 /// What to describe.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Arguments {
+    #[command(subcommand)]
+    noun: Option<Noun>,
     #[command(flatten)]
     words: Words,
+    #[command(flatten)]
+    view: View,
+}
+
+impl Arguments {
+    /// Whether the command runs until it is interrupted.
+    pub fn watches(&self) -> bool {
+        self.noun.as_ref().is_some_and(Noun::watches)
+    }
 }
 
 /// Describes the named resources, or all resources of a kind.
@@ -26,6 +42,9 @@ pub struct Arguments {
 /// # Errors
 /// If a resource doesn't exist, or an [`rpc::Error`](crate::rpc::Error).
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    if let Some(noun) = &arguments.noun {
+        return noun.print(cluster, Verb::Describe).await;
+    }
     let targets = arguments.words.targets()?;
     let mut failures = Failures::default();
     let mut objects = Vec::new();
@@ -44,6 +63,16 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         }
     }
     let site = Site::from(cluster.settings());
+    if let Some(out) = &arguments.view.out {
+        let form = Form { out: Some(out), headers: !arguments.view.no_headers, site: &site };
+        let of_kind = |kind| (kind, Page::of(objects.iter().filter(|object| object.kind() == kind).cloned().collect()));
+        let lists: Vec<_> = targets.kinds().into_iter().map(of_kind).collect();
+        output::result(&match &targets {
+            Targets::Named(ids) if ids.len() == 1 => form.one(&objects[0])?,
+            _ => form.lists(&lists, lists.len() > 1)?,
+        })?;
+        return failures.finish("the output is incomplete");
+    }
     if objects.iter().any(|object| object.kind() == Kind::Service) {
         site.note_port_forward();
     }
@@ -68,12 +97,7 @@ fn text(object: &Object, site: &Site, now: SystemTime) -> String {
         ("Created", metadata.created_at.map(|at| at.to_string()).unwrap_or_default()),
         ("Updated", metadata.updated_at.map(|at| at.to_string()).unwrap_or_default()),
     ]);
-    fields.retain(|(_, value)| !value.is_empty());
-    let width = fields.iter().map(|(label, _)| label.len() + 2).max().unwrap_or_default();
-    let mut text = String::new();
-    for (label, value) in fields {
-        text.push_str(&format!("{:width$} {}\n", format!("{label}:"), value.replace('\n', " ")));
-    }
+    let mut text = listing::fields(fields);
     let yaml = manifest::to_yaml(&output::without_secrets(object));
     for line in yaml.lines().skip_while(|line| !line.starts_with("spec:") && !line.starts_with("status:")) {
         let line = match line.split_once(':') {

@@ -50,7 +50,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Do
     // Nothing is changed, so a lockout is only a warning.
     cluster.force(Some(Forced { yes: false, dry_run: true }));
     let pruned = apply::prune::find(cluster, &arguments.selection, &documents).await?;
-    let report = apply::change(cluster, &arguments.selection, &documents, &pruned, true).await?;
+    let (request, targets) = apply::request(&arguments.selection, &documents, &pruned, true)?;
+    let report = apply::submit(cluster, request, &documents, targets).await?;
     let text = report.differences(output::coloured());
     output::result(&text)?;
     if text.is_empty() {

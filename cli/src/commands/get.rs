@@ -1,9 +1,13 @@
 //! `get`: prints or lists resources, once or as they change.
 
 mod certificate;
-mod form;
-mod members;
+mod event;
+pub mod form;
+pub mod members;
 mod mine;
+mod model;
+pub mod noun;
+mod team;
 mod watch;
 
 use clap::builder::RangedU64ValueParser;
@@ -25,36 +29,26 @@ use crate::{
     exit::{self, Exit, Failures},
     keys,
     kinds::Page,
+    listing::{self, Out, Verb},
     names, output, pages,
     selector::Selector,
     session::Cluster,
     targets::{Targets, Words},
 };
-use form::{Form, Out};
-
-/// The examples below the help.
-const EXAMPLES: &str = "\
-Examples:
-  octeliumctl get service                 List the Services
-  octeliumctl get service orders          Print one Service as YAML
-  octeliumctl get service --mine          List the Services that you may use
-  octeliumctl get svc/orders user/ann     List these resources
-  octeliumctl get user,group              List two kinds
-  octeliumctl get keys                    List the API keys, with their last use
-  octeliumctl get budget engineering      Show what is spent, held and left, also by User
-  octeliumctl get certificate             List the certificates for callers, with their expiry
-  octeliumctl get members payments        List a team's people, also those from Groups
-  octeliumctl get all                     List every kind that manifests describe";
+use form::Form;
+use noun::Noun;
 
 /// What to print, and how.
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Arguments {
+    #[command(subcommand)]
+    noun: Option<Noun>,
     #[command(flatten)]
     words: Words,
     /// Output format: name, wide, json, yaml or jsonpath=EXPRESSION. Default: a table, or YAML for a single resource
-    #[arg(short, long, visible_alias = "output", value_name = "FORMAT", value_parser = form::parse)]
-    #[arg(add = ArgValueCandidates::new(form::candidates))]
+    #[arg(short, long, visible_alias = "output", value_name = "FORMAT", value_parser = listing::parse)]
+    #[arg(add = ArgValueCandidates::new(listing::candidates))]
     out: Option<Out>,
     /// Omit the header of a table
     #[arg(long)]
@@ -92,7 +86,7 @@ pub struct Arguments {
 impl Arguments {
     /// Whether the command runs until it is interrupted.
     pub fn watches(&self) -> bool {
-        self.watch
+        self.watch || self.noun.as_ref().is_some_and(Noun::watches)
     }
 
     /// The resources to print, if the flags apply to them.
@@ -128,14 +122,11 @@ impl Arguments {
 /// # Errors
 /// If a resource doesn't exist, or an [`rpc::Error`](crate::rpc::Error).
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    if let Some(noun) = &arguments.noun {
+        return noun.print(cluster, Verb::Get).await;
+    }
     if arguments.mine {
         return mine::run(cluster, arguments, &arguments.targets()?).await;
-    }
-    if let Some(names) = arguments.words.after(&certificate::WORDS) {
-        return certificate::run(cluster, arguments, names).await;
-    }
-    if let Some(names) = arguments.words.after(&members::WORDS) {
-        return members::run(cluster, arguments, names).await;
     }
     let targets = arguments.targets()?;
     let kinds = targets.kinds();

@@ -7,6 +7,7 @@ mod mcp;
 pub mod names;
 mod openapi;
 mod secrets;
+mod service;
 mod yaml;
 
 use std::{path::PathBuf, time::UNIX_EPOCH};
@@ -16,7 +17,7 @@ use clap::Subcommand;
 use octelium_api::{Kind, Object, manifest, name, validate};
 use serde_json::{Value, json};
 
-use self::secrets::Secrets;
+use self::{secrets::Secrets, service::Callers};
 use crate::{UsageError, output};
 
 /// What to import.
@@ -39,8 +40,8 @@ impl Arguments {
     pub fn updated_service(&self) -> Option<&str> {
         let Source::Service(format) = &self.source else { return None };
         match &**format {
-            Format::Openapi { name, config_only: false, .. } => Some(name),
-            _ => None,
+            Format::Openapi { config_only: true, .. } => None,
+            Format::Litellm { name, .. } | Format::Mcp { name, .. } | Format::Openapi { name, .. } => Some(name),
         }
     }
 
@@ -70,9 +71,8 @@ enum Format {
         /// The name of the Service
         #[arg(long, default_value = "litellm", value_parser = |text: &str| parse_name(Kind::Service, text))]
         name: String,
-        /// A Policy that decides who may call the Service. Can be repeated
-        #[arg(long, value_name = "NAME", value_parser = |text: &str| parse_name(Kind::Policy, text))]
-        policy: Vec<String>,
+        #[command(flatten)]
+        callers: Callers,
     },
     /// Print a Service with the servers of an MCP client, and the commands for its Secrets
     Mcp {
@@ -82,9 +82,8 @@ enum Format {
         /// The name of the Service
         #[arg(long, default_value = "mcp", value_parser = |text: &str| parse_name(Kind::Service, text))]
         name: String,
-        /// A Policy that decides who may call the Service. Can be repeated
-        #[arg(long, value_name = "NAME", value_parser = |text: &str| parse_name(Kind::Policy, text))]
-        policy: Vec<String>,
+        #[command(flatten)]
+        callers: Callers,
         /// Where the gateway reaches `octeliumctl mcp serve --config`
         #[arg(long, default_value = "http://127.0.0.1:9000", value_name = "URL", value_parser = validate::url::provider)]
         bridge: validate::url::Url,
@@ -97,16 +96,15 @@ enum Format {
         /// The name of the Service
         #[arg(long, value_parser = |text: &str| parse_name(Kind::Service, text))]
         name: String,
-        /// A Policy that decides who may call the Service. Can be repeated
-        #[arg(long, value_name = "NAME", value_parser = |text: &str| parse_name(Kind::Policy, text))]
-        policy: Vec<String>,
+        #[command(flatten)]
+        callers: Callers,
         /// Where the API runs. A path in it replaces the document's base path. Default: the first `servers` entry
         #[arg(long, value_name = "URL", value_parser = validate::url::provider)]
         upstream: Option<validate::url::Url>,
         #[command(flatten)]
         checks: openapi::Checks,
         /// Print only the Config, which updates the document and leaves the Service as it is
-        #[arg(long, conflicts_with_all = ["policy", "upstream", "strict", "shadow"])]
+        #[arg(long, conflicts_with_all = ["Callers", "upstream", "strict", "shadow"])]
         config_only: bool,
     },
 }
@@ -137,9 +135,9 @@ pub fn run(arguments: &Arguments, is_team: Option<bool>, current: Option<&Object
         }
         Source::IngressNginx(arguments) => return ingress_nginx::run(arguments),
     };
-    let (Format::Litellm { file, name, policy }
-    | Format::Mcp { file, name, policy, .. }
-    | Format::Openapi { file, name, policy, .. }) = format;
+    let (Format::Litellm { file, name, callers }
+    | Format::Mcp { file, name, callers, .. }
+    | Format::Openapi { file, name, callers, .. }) = format;
     if arguments.team && arguments.namespace().is_none() {
         return Err(UsageError("--team: say which team with --name NAME.TEAM".into()).into());
     }
@@ -151,14 +149,20 @@ pub fn run(arguments: &Arguments, is_team: Option<bool>, current: Option<&Object
         Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, stem, bridge)?), "server"),
         Format::Openapi { config_only: true, .. } => return openapi::print_config(file, stem),
         Format::Openapi { upstream, checks, .. } => {
-            let (config, mut imported) = openapi::import(file, stem, upstream.as_ref())?;
+            let upstream = match upstream {
+                Some(url) => openapi::Upstream::Given(url),
+                None if service::updated(current).is_some() => openapi::Upstream::Kept,
+                None => openapi::Upstream::OfDocument,
+            };
+            let (config, mut imported) = openapi::import(file, stem, upstream)?;
             checks.set(&mut imported, current);
             ((config, imported), "API")
         }
     };
     warnings.iter().for_each(|warning| output::warning(warning));
     let Some(spec) = spec else { bail!("{} has no {subject} that can be imported", file.display()) };
-    output::result(&manifest(before, name, policy, spec)?)?;
+    let spec = service::complete(spec, callers, current)?;
+    output::result(&manifest(before, name, &spec)?)?;
     notes.iter().for_each(|note| output::note(note));
     if let (Some(namespace), None) = (arguments.possible_team(), is_team) {
         if keeps_dot {
@@ -167,8 +171,10 @@ pub fn run(arguments: &Arguments, is_team: Option<bool>, current: Option<&Object
             output::note(&format!("if Namespace `{namespace}` is a team's, add --team to name the Secrets for it"));
         }
     }
-    if policy.is_empty() {
-        output::note("the Service is closed until a Policy allows its callers; name one with --policy");
+    if service::updated(current).is_none() && spec["allow"].is_null() && spec["authorization"]["policies"].is_null() {
+        output::note(
+            "the Service is closed; say who may call it with --allow-group, --allow-user, --allow-team or --policy",
+        );
     }
     if !secrets.commands().is_empty() {
         output::note("create the Secrets before you apply the manifest:");
@@ -178,11 +184,7 @@ pub fn run(arguments: &Arguments, is_team: Option<bool>, current: Option<&Object
 }
 
 /// The text of the Service after the manifests `before` it. All have passed the checks that `apply` makes without a cluster.
-fn manifest(before: String, name: &str, policies: &[String], mut spec: Value) -> anyhow::Result<String> {
-    spec["isPublic"] = json!(true);
-    if !policies.is_empty() {
-        spec["authorization"]["policies"] = json!(policies);
-    }
+fn manifest(before: String, name: &str, spec: &Value) -> anyhow::Result<String> {
     let text = before + &yaml::document(&json!({"kind": "Service", "metadata": {"name": name}, "spec": spec}));
     let errors: Vec<_> = match manifest::parse("manifest", &text, &manifest::Limits::default()) {
         Ok(documents) => {

@@ -21,10 +21,10 @@ use crate::{
     exit::{self, Exit},
     kinds, names,
     output::{self, plain},
-    pages,
+    pages, period,
     rpc::perhaps_done,
     session::Cluster,
-    time::{self, parse_span},
+    time,
 };
 
 /// How often a reset looks for what is left.
@@ -38,9 +38,16 @@ pub struct Arguments {
     /// Also delete the User's Authenticators and Sessions, as after the loss of a passkey
     #[arg(long)]
     reset: bool,
-    /// Expire after this time, such as 15minutes or 7days
-    #[arg(long, value_parser = parse_span, value_name = "SPAN", default_value = "24hours")]
+    /// Expire after this time, such as 15minutes or 7days, or on this date
+    #[arg(long, value_parser = period::expiry, value_name = "TIME", default_value = "24hours")]
     expire_in: Duration,
+}
+
+impl Arguments {
+    /// Those of `invite USER`.
+    pub(super) fn of(user: &str) -> Self {
+        Self { user: user.to_owned(), reset: false, expire_in: Duration::from_secs(24 * 60 * 60) }
+    }
 }
 
 /// Prints the link, which replaces the User's earlier ones.
@@ -51,8 +58,8 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     let user = &names::user(cluster, &arguments.user).await?;
     let Some(page) = cluster.login_page().await?.filter(|page| page.has_passkeys) else {
         bail!(
-            "invitations need log-in by passkey: run `octeliumctl edit clusterconfig`, and set \
-             spec.authenticator.enablePasskeyLogin to true"
+            "invitations need log-in by passkey: run \
+             `octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true`"
         );
     };
     if let Some(Object::User(found)) = unless_denied(names::find(cluster, Kind::User, user).await)?

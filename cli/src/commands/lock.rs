@@ -1,5 +1,7 @@
 //! `lock` and `unlock`: suspend a resource immediately, regardless of its spec, and lift the suspension.
 
+use std::time::Duration;
+
 use clap::ArgAction;
 use octelium_api::{Kind, control::SetLockRequest, meta::ObjectReference};
 
@@ -8,6 +10,7 @@ use crate::{
     output::{self, plain},
     session::Cluster,
     targets::Words,
+    time,
 };
 
 /// What can be suspended.
@@ -17,13 +20,17 @@ const LOCKABLE: [Kind; 6] =
 /// What to suspend.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("namespace", |namespace| namespace.hide(true)))]
-#[command(mut_arg("first", |first| first.help("The kind: user, session, key, credential, device, identityprovider or namespace")))]
+#[command(mut_arg("first", |first| first.help("The kind: user, session, key, credential, device, identityprovider or team")))]
 #[command(mut_arg("rest", |rest| rest.action(ArgAction::Set).num_args(1).help("The name of the resource")))]
 pub struct Arguments {
     #[command(flatten)]
     words: Words,
     #[command(flatten)]
     lockout: lockout::Force,
+    /// Wait until every reachable node enforces the change. Exits with 8 after TIMEOUT (default: 60s)
+    #[arg(long, value_name = "TIMEOUT", value_parser = time::parse_span)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "60s")]
+    wait: Option<Duration>,
 }
 
 /// Locks or unlocks the resource.
@@ -55,6 +62,9 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) 
     output::result(&format!("{kind} {} {word}\n", plain(&name)))?;
     if is_locked && kind == Kind::User {
         super::offboard::warn_of_tokens(cluster, &name).await;
+    }
+    if let Some(timeout) = arguments.wait {
+        super::apply::wait::until(cluster, answer.index, &[], timeout).await?;
     }
     Ok(())
 }

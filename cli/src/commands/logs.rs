@@ -356,9 +356,9 @@ fn line(record: &Value, shows_id: bool) -> String {
     }
     if let Some(rule) = common["reason"]["details"].get("policyMatch").filter(|_| common["status"] == "DENIED") {
         let names = [&rule["policy"]["policyRef"]["name"], &rule["inlinePolicy"]["name"], &rule["ruleName"]];
-        cells.push(
-            names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect::<Vec<_>>().join("/"),
-        );
+        let mut names: Vec<_> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
+        names.dedup_by(|rule, _| octelium_api::allow::is_field(rule));
+        cells.push(names.join("/"));
     }
     cells.extend(record["shadow"].as_array().into_iter().flatten().map(shadow));
     cells.extend(shows_id.then(|| text(&record["metadata"]["id"])));

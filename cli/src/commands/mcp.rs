@@ -3,11 +3,11 @@
 pub mod config;
 mod pin;
 pub mod serve;
-mod tools;
+pub mod tools;
 
 use clap::Subcommand;
 
-use crate::session::Cluster;
+use crate::{listing::Verb, session::Cluster};
 
 /// The subcommand.
 #[derive(Debug, clap::Args)]
@@ -21,6 +21,7 @@ enum Command {
     /// Serve MCP servers that speak stdio over streamable HTTP, with a process for each caller
     Serve(serve::Arguments),
     /// List the tools that you, or another User, would see at a Service
+    #[command(hide = true)]
     Tools(tools::Arguments),
     /// Print a Config that pins the definitions of a Service's tools, and show how they differ from the pinned ones
     Pin(pin::Arguments),
@@ -43,7 +44,7 @@ impl Arguments {
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Serve(arguments) => serve::run(arguments).await,
-        Command::Tools(arguments) => tools::run(cluster, arguments).await,
+        Command::Tools(arguments) => tools::run(cluster, arguments, Verb::Get).await,
         Command::Pin(arguments) => pin::run(cluster, arguments).await,
     }
 }

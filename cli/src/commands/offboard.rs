@@ -19,15 +19,8 @@ use crate::{
     table,
 };
 
-const EXAMPLES: &str = "\
-Examples:
-  octeliumctl lock user lea           End her own access
-  octeliumctl offboard lea            See what she had, and which tokens she made for others
-  octeliumctl offboard lea --rotate   Replace those tokens, and print the new ones";
-
 /// Who leaves.
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
 pub struct Arguments {
     /// The name or address of the User, which may be deleted
     user: String,
@@ -67,7 +60,7 @@ pub async fn run(cluster: &mut Cluster, Arguments { user, rotate, out }: &Argume
         _ => {}
     }
     output::note(&format!(
-        "`octeliumctl content erase --user {user}` erases recorded prompts and stored conversations"
+        "`octeliumctl delete content --user {user}` erases recorded prompts and stored conversations"
     ));
     if all.tokens.is_empty() {
         return Ok(());

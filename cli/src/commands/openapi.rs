@@ -1,4 +1,4 @@
-//! `openapi exceptions`: prints a Service with exceptions for the mismatches that shadow mode has recorded.
+//! `propose exceptions`: prints a Service with exceptions for the mismatches that shadow mode has recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `price`: shows what models cost, and loads newer prices.
+//! Shows what models cost, and loads newer prices.
 
 use std::{
     io::Write,
@@ -18,9 +18,10 @@ use serde_json::{Value, json};
 use super::apply::wait;
 use crate::{
     input,
-    output::{self, Format},
+    listing::{Listing, Row, Verb, View},
+    output,
     session::Cluster,
-    table, targets,
+    targets,
 };
 
 /// The server takes no more.
@@ -30,7 +31,7 @@ const NAMED_MAX: usize = 10;
 const IN_EFFECT_WITHIN: Duration = Duration::from_secs(60);
 const COLUMNS: [&str; 8] = ["Model", "Provider", "Input", "Output", "Cache read", "Cache write", "Request", "Source"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -40,26 +41,33 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Show prices in US dollars, for a million tokens and for a request
-    Get {
-        /// Only models whose name at the provider contains this text
-        model: Option<String>,
-        /// Show the prices that this Service charges, in place of the cluster's table
-        #[arg(long, value_parser = targets::service_name)]
-        service: Option<String>,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Get(Get),
     /// Load prices and limits over the built-in ones, for all Services. This replaces a table that was loaded before
-    Load {
-        /// A file in the format of LiteLLM's `model_prices_and_context_window.json`, or - for stdin
-        file: PathBuf,
-        /// Only show what would change
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Load(Load),
     /// Remove the loaded table, so that the built-in one applies
     Reset,
+}
+
+/// Which prices.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    /// Only models whose name at the provider contains this text
+    model: Option<String>,
+    /// Show the prices that this Service charges, in place of the cluster's table
+    #[arg(long, value_parser = targets::service_name)]
+    service: Option<String>,
+    #[command(flatten)]
+    view: View,
+}
+
+/// The table to load.
+#[derive(Debug, clap::Args)]
+pub struct Load {
+    /// A file in the format of LiteLLM's `model_prices_and_context_window.json`, or - for stdin
+    file: PathBuf,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Runs the subcommand.
@@ -67,29 +75,41 @@ enum Command {
 /// # Errors
 /// If the file can't be read, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (headline, changes) = match &arguments.command {
-        Command::Get { model, service, out } => {
-            let [model, service] = [model, service].map(|text| text.clone().unwrap_or_default());
-            return get(cluster, ListPricesRequest { service, model }, *out).await;
-        }
-        Command::Load { file, dry_run } => {
-            let request = LoadPricesRequest { table: compressed(file)?, dry_run: *dry_run };
-            let changes = cluster.control(async |control| control.load_prices(request.clone()).await).await?;
-            let verb = if *dry_run { "Would load" } else { "Loaded" };
-            let counted = match (changes.loaded, changes.skipped) {
-                (1, 0) => "1 entry".to_owned(),
-                (loaded, 0) => format!("{loaded} entries"),
-                (loaded, skipped) => {
-                    format!("{loaded} of {} entries; the others have no known provider", loaded + skipped)
-                }
-            };
-            (format!("{verb} {counted}"), changes)
-        }
-        Command::Reset => {
-            let changes = cluster.control(async |control| control.reset_prices(ResetPricesRequest {}).await).await?;
-            (if changes.index == 0 { "No table was loaded" } else { "Removed the loaded table" }.to_owned(), changes)
+    match &arguments.command {
+        Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
+        Command::Load(arguments) => load(cluster, arguments).await,
+        Command::Reset => reset(cluster).await,
+    }
+}
+
+/// Loads a table over the built-in one.
+///
+/// # Errors
+/// As [`run`].
+pub async fn load(cluster: &mut Cluster, Load { file, dry_run }: &Load) -> anyhow::Result<()> {
+    let request = LoadPricesRequest { table: compressed(file)?, dry_run: *dry_run };
+    let changes = cluster.control(async |control| control.load_prices(request.clone()).await).await?;
+    let verb = if *dry_run { "Would load" } else { "Loaded" };
+    let counted = match (changes.loaded, changes.skipped) {
+        (1, 0) => "1 entry".to_owned(),
+        (loaded, 0) => format!("{loaded} entries"),
+        (loaded, skipped) => {
+            format!("{loaded} of {} entries; the others have no known provider", loaded + skipped)
         }
     };
+    report(cluster, &format!("{verb} {counted}"), changes).await
+}
+
+/// Removes the loaded table.
+///
+/// # Errors
+/// If the server refuses.
+pub async fn reset(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let changes = cluster.control(async |control| control.reset_prices(ResetPricesRequest {}).await).await?;
+    report(cluster, if changes.index == 0 { "No table was loaded" } else { "Removed the loaded table" }, changes).await
+}
+
+async fn report(cluster: &mut Cluster, headline: &str, changes: PriceChanges) -> anyhow::Result<()> {
     output::result(&format!("{headline}\n{}", summary(&changes)))?;
     wait::until(cluster, changes.index, &[], IN_EFFECT_WITHIN).await
 }
@@ -111,17 +131,21 @@ fn summary(changes: &PriceChanges) -> String {
     lines.reduce(|text, line| text + &line).unwrap_or_else(|| "No price differs\n".to_owned())
 }
 
-async fn get(cluster: &mut Cluster, request: ListPricesRequest, out: Option<Format>) -> anyhow::Result<()> {
+/// Prints the prices.
+///
+/// # Errors
+/// If there is no such Service, or the server refuses.
+pub async fn get(cluster: &mut Cluster, Get { model, service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let [model, service] = [model, service].map(|text| text.clone().unwrap_or_default());
+    let request = ListPricesRequest { service, model };
     let ListPricesResponse { prices, is_truncated } =
         cluster.control(async |control| control.list_prices(request.clone()).await).await?;
     if is_truncated {
         output::warning(&format!("only the first {} prices are shown; name a model to see others", prices.len()));
     }
-    Ok(output::result(&match out {
-        Some(format) => output::document(&json!({ "prices": prices.iter().map(document).collect::<Value>() }), format)?,
-        None if prices.is_empty() => "No such model has a price\n".to_owned(),
-        None => table::text(&COLUMNS, prices.iter().map(cells).collect()),
-    })?)
+    let document = json!({ "prices": prices.iter().map(document).collect::<Value>() });
+    let rows = prices.iter().map(|price| Row::new(&price.model, cells(price))).collect();
+    view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "No such model has a price\n" })
 }
 
 fn cells(price: &ModelPrice) -> Vec<String> {

@@ -1,8 +1,9 @@
-//! `ratelimit`: lists, resets and releases the counters of rate limits and budgets.
+//! Lists, resets and releases the counters of rate limits and budgets.
 
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{Subcommand, builder::NonEmptyStringValueParser};
+use clap_complete::ArgValueCompleter;
 use octelium_api::control::{
     ListRateLimitsRequest, ListRateLimitsResponse, RateLimit, RateLimitSelector, ReleaseRateLimitsRequest,
     ReleaseRateLimitsResponse, ResetRateLimitsRequest, rate_limit::Unit,
@@ -12,14 +13,19 @@ use serde_json::{Value, json};
 use super::usage::dollars;
 use crate::{
     UsageError, kinds,
-    output::{self, Format, plain},
+    listing::{Listing, Row, Verb, View},
+    names,
+    output::{self, plain},
     session::Cluster,
-    table, targets, time,
+    targets, time,
 };
+
+/// Other spellings of `ratelimits`.
+pub const ALIASES: [&str; 3] = ["ratelimit", "rate-limit", "rate-limits"];
 
 const COLUMNS: [&str; 7] = ["Service", "Plugin", "Key", "Used", "Held", "Limit", "Back in"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -30,38 +36,40 @@ pub struct Arguments {
 enum Command {
     /// List the counters of strict rate limits and budgets, fullest first. USED is what the requests of the last window
     /// or of the period used. HELD is what nodes have reserved
-    Get {
-        #[command(flatten)]
-        filter: CounterFilter,
-        /// The maximum number of counters to list
-        #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
-        limit: u32,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Get(Get),
     /// Reset counters to zero
-    Reset {
-        #[command(flatten)]
-        filter: CounterFilter,
-        /// Reset all counters of all Services
-        #[arg(long, conflicts_with_all = ["service", "plugin", "budget", "key"])]
-        all: bool,
-    },
+    Reset(Counters),
     /// Free what nodes hold of budgets after a crash, and keep what was spent
-    Release {
-        #[command(flatten)]
-        filter: CounterFilter,
-        /// Release all budgets
-        #[arg(long, conflicts_with_all = ["service", "plugin", "budget", "key"])]
-        all: bool,
-    },
+    Release(Counters),
+}
+
+/// Which counters to print.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "USED is what the last window or the period has used. HELD is what nodes have reserved.")]
+pub struct Get {
+    #[command(flatten)]
+    filter: CounterFilter,
+    /// The maximum number of counters to list
+    #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    #[command(flatten)]
+    view: View,
+}
+
+/// Which counters to change.
+#[derive(Debug, clap::Args)]
+pub struct Counters {
+    #[command(flatten)]
+    filter: CounterFilter,
+    /// All counters of all Services
+    #[arg(long, conflicts_with_all = ["service", "plugin", "budget", "key"])]
+    all: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct CounterFilter {
     /// Only the counters of this Service
-    #[arg(value_parser = targets::service_name)]
+    #[arg(value_parser = targets::service_name, add = ArgValueCompleter::new(names::complete))]
     service: Option<String>,
     /// Only the counters of this plugin
     #[arg(long, value_name = "NAME")]
@@ -69,9 +77,30 @@ struct CounterFilter {
     /// Only the counters of this Budget
     #[arg(long, value_name = "NAME", conflicts_with_all = ["service", "plugin"])]
     budget: Option<String>,
-    /// Only the counters with this key, as `ratelimit get` prints it or without its prefix, or `user:ADDRESS`
+    /// Only the counters with this key, as `get ratelimits` prints it or without its prefix, or `user:ADDRESS`
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
+}
+
+/// The counters of one Budget.
+#[derive(Debug, clap::Args)]
+pub struct OfBudget {
+    /// The name of the Budget
+    #[arg(value_parser = NonEmptyStringValueParser::new(), add = ArgValueCompleter::new(names::complete))]
+    name: String,
+    /// Only this User's amount, by name or address
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), conflicts_with = "key")]
+    user: Option<String>,
+    /// Only the counter with this key, as `get ratelimits --budget NAME` prints it
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+}
+
+impl From<&OfBudget> for Counters {
+    fn from(OfBudget { name, user, key }: &OfBudget) -> Self {
+        let key = user.as_ref().map(|user| format!("user:{user}")).or_else(|| key.clone());
+        Self { filter: CounterFilter { service: None, plugin: None, budget: Some(name.clone()), key }, all: false }
+    }
 }
 
 impl CounterFilter {
@@ -103,51 +132,67 @@ impl CounterFilter {
 /// If there is no such Service, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
-        Command::Get { filter, limit, out } => {
-            let request =
-                ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, ..Default::default() };
-            let found = cluster.control(async |control| control.list_rate_limits(request.clone()).await).await?;
-            Box::pin(filter.check_budget(cluster, found.total)).await?;
-            if let Some(format) = out {
-                return Ok(output::result(&output::document(&document(&found), *format)?)?);
-            }
-            if found.is_partial {
-                output::warning("there are too many counters to check them all; these are the fullest that were found");
-            }
-            if found.unnamed > 0 && filter.selector() != RateLimitSelector::default() {
-                output::warning(&unknown(found.unnamed));
-            }
-            let left = found.total.saturating_sub(found.rate_limits.len() as u64);
-            output::result(&match found.rate_limits.as_slice() {
-                [] => "No counter is in use\n".to_owned(),
-                some => table::text(&COLUMNS, some.iter().map(cells).collect()),
-            })?;
-            if left > 0 {
-                output::note(&format!("{left} more are less full; --limit shows more"));
-            }
-            Ok(())
-        }
-        Command::Reset { filter, all } => {
-            let request = ResetRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
-            let done = cluster.control(async |control| control.reset_rate_limits(request.clone()).await).await?;
-            Box::pin(filter.check_budget(cluster, done.count)).await?;
-            if done.unnamed > 0 {
-                output::warning(&(unknown(done.unnamed) + "; --all resets them too"));
-            }
-            let text = match done.count {
-                0 => "No counter was in use\n".to_owned(),
-                1 => "1 counter reset\n".to_owned(),
-                count => format!("{count} counters reset\n"),
-            };
-            Ok(output::result(&text)?)
-        }
-        Command::Release { filter, all } => {
-            let request = ReleaseRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
-            let done = cluster.control(async |control| control.release_rate_limits(request.clone()).await).await?;
-            Box::pin(filter.check_budget(cluster, done.count)).await?;
-            Ok(output::result(&released(done))?)
-        }
+        Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
+        Command::Reset(counters) => reset(cluster, counters).await,
+        Command::Release(counters) => release(cluster, counters).await,
     }
+}
+
+/// Prints the counters, fullest first.
+///
+/// # Errors
+/// As [`run`].
+pub async fn get(cluster: &mut Cluster, Get { filter, limit, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+    let request = ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, ..Default::default() };
+    let found = cluster.control(async |control| control.list_rate_limits(request.clone()).await).await?;
+    Box::pin(filter.check_budget(cluster, found.total)).await?;
+    let rows = found.rate_limits.iter().map(|counter| Row::new(&counter.key, cells(counter))).collect();
+    let listing = Listing { columns: &COLUMNS, rows, document: document(&found), empty: "No counter is in use\n" };
+    if view.is_document() {
+        return view.print(verb, listing);
+    }
+    if found.is_partial {
+        output::warning("there are too many counters to check them all; these are the fullest that were found");
+    }
+    if found.unnamed > 0 && filter.selector() != RateLimitSelector::default() {
+        output::warning(&unknown(found.unnamed));
+    }
+    let left = found.total.saturating_sub(found.rate_limits.len() as u64);
+    view.print(verb, listing)?;
+    if left > 0 {
+        output::note(&format!("{left} more are less full; --limit shows more"));
+    }
+    Ok(())
+}
+
+/// Resets the counters to zero.
+///
+/// # Errors
+/// As [`run`].
+pub async fn reset(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
+    let request = ResetRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
+    let done = cluster.control(async |control| control.reset_rate_limits(request.clone()).await).await?;
+    Box::pin(filter.check_budget(cluster, done.count)).await?;
+    if done.unnamed > 0 {
+        output::warning(&(unknown(done.unnamed) + "; --all resets them too"));
+    }
+    let text = match done.count {
+        0 => "No counter was in use\n".to_owned(),
+        1 => "1 counter reset\n".to_owned(),
+        count => format!("{count} counters reset\n"),
+    };
+    Ok(output::result(&text)?)
+}
+
+/// Frees what nodes hold of the counters.
+///
+/// # Errors
+/// As [`run`].
+pub async fn release(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
+    let request = ReleaseRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
+    let done = cluster.control(async |control| control.release_rate_limits(request.clone()).await).await?;
+    Box::pin(filter.check_budget(cluster, done.count)).await?;
+    Ok(output::result(&released(done))?)
 }
 
 /// `None` if both are 0.

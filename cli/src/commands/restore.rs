@@ -8,9 +8,13 @@ use std::{
 };
 
 use anyhow::Context;
-use octelium_api::control::{
-    ApplyResponse, RestoreBackupRequest, RestoreBackupResponse,
-    restore_backup_request::{Begin, Part},
+use octelium_api::{
+    Kind, Object,
+    control::{
+        ApplyResponse, RestoreBackupRequest, RestoreBackupResponse, WaitForIndexRequest,
+        restore_backup_request::{Begin, Part},
+    },
+    login,
 };
 use tokio::{
     fs::File,
@@ -23,12 +27,14 @@ use zeroize::Zeroizing;
 
 use super::{
     apply::report::{Report, Target},
+    invite,
     passphrase::Passphrase,
 };
 use crate::{
     UsageError,
     exit::{self, Exit},
     lockout::Forced,
+    names,
     output::{self, plain},
     progress::Progress,
     prompt, rpc,
@@ -43,6 +49,7 @@ const PART_BYTES: usize = 256 << 10;
 /// A file of at most this size is surely restored as one change. The server makes such of up to 12 MiB, in which each
 /// resource is larger than in the file.
 const ONE_CHANGE_BYTES: u64 = 6 << 20;
+const EFFECT_WITHIN_MILLISECONDS: u32 = 10_000;
 
 /// What to restore, and how.
 #[derive(Debug, clap::Args)]
@@ -59,6 +66,12 @@ pub struct Arguments {
     /// Also delete the resources that are not in the backup, except for system resources and Sessions
     #[arg(long)]
     prune: bool,
+    /// Add a quickstart's backup to this cluster, without its demos, tokens and passkeys
+    #[arg(long, requires = "admin", conflicts_with = "prune")]
+    from_quickstart: bool,
+    /// With --from-quickstart: make this person an administrator, and print their invitation. A missing User is created
+    #[arg(long, requires = "from_quickstart", value_name = "USER")]
+    admin: Option<String>,
     /// Make the change even if it locks you out of the API. Asks for confirmation
     #[arg(long)]
     force: bool,
@@ -88,9 +101,15 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     cluster.authenticated().await?;
     // The server checks everything before it changes anything. A dry run is only for those who want to see it first.
     let dry_run = arguments.dry_run || !arguments.yes;
-    let begin = Begin { dry_run, prune: arguments.prune, ..Begin::default() };
+    let begin = Begin {
+        dry_run,
+        prune: arguments.prune,
+        from_quickstart: arguments.from_quickstart,
+        administrator: arguments.admin.clone().unwrap_or_default(),
+        ..Begin::default()
+    };
     let (begin, checked) = open(cluster, path, bytes, &passphrases, begin).await?;
-    if let Some(warning) = foreign(&checked, cluster.domain()) {
+    if let Some(warning) = foreign(&checked, cluster.domain()).filter(|_| !arguments.from_quickstart) {
         output::warning(&warning);
     }
     for warning in &checked.warnings {
@@ -100,14 +119,37 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
         return Ok(output::result(&format!("{}{}", changes(&checked)?, report(&checked, true)))?);
     }
     if arguments.yes {
-        return Ok(output::result(&report(&checked, false))?);
+        return Box::pin(finish(cluster, &checked, arguments)).await;
     }
-    if !prompt::confirmed(&question(&checked, path, cluster.domain(), arguments.prune))? {
+    let asked = match &arguments.admin {
+        Some(admin) => {
+            format!("Add the quickstart to {} ({}), with {admin} as administrator?", cluster.domain(), counts(&checked))
+        }
+        None => question(&checked, path, cluster.domain(), arguments.prune),
+    };
+    if !prompt::confirmed(&asked)? {
         return Err(exit::Error::new(Exit::Failed, "nothing was changed").into());
     }
     let begin = Begin { dry_run: false, ..begin };
     let answer = upload(cluster, path, bytes, &begin).await.map_err(|error| midway(error, bytes))?;
-    Ok(output::result(&report(&answer, false))?)
+    Box::pin(finish(cluster, &answer, arguments)).await
+}
+
+/// Tells what has changed, and how a new administrator logs in.
+async fn finish(cluster: &mut Cluster, answer: &RestoreBackupResponse, arguments: &Arguments) -> anyhow::Result<()> {
+    output::result(&report(answer, false))?;
+    let Some(admin) = &arguments.admin else { return Ok(()) };
+    if let Object::User(user) = Box::pin(names::get(cluster, Kind::User, admin)).await?
+        && let Some(provider) = login::links(&user).first().map(login::provider_of)
+    {
+        return Ok(output::result(&format!("{admin} is an administrator, and logs in through {}\n", plain(provider)))?);
+    }
+    // The log-in page exists only once the change is in effect.
+    let request = WaitForIndexRequest { index: answer.index, timeout_milliseconds: EFFECT_WITHIN_MILLISECONDS };
+    cluster.control(async |control| control.wait_for_index(request).await).await?;
+    output::result(&format!("{admin} is an administrator, and logs in with this invitation:\n"))?;
+    let invited = Box::pin(invite::run(cluster, &invite::Arguments::of(admin))).await;
+    invited.with_context(|| format!("the backup is restored, but `octeliumctl invite {admin}` failed"))
 }
 
 /// Tries the passphrases one after another. The first one's refusal counts: it is what the file says today.

@@ -1,4 +1,4 @@
-//! `session`: ends or suspends somebody's Session, and waits until no node lets it pass.
+//! Ends or suspends somebody's Session, and waits until no node lets it pass.
 
 use std::time::Duration;
 
@@ -14,17 +14,18 @@ use crate::{
     kinds, names,
     output::{self, plain},
     session::Cluster,
+    time,
 };
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    pub command: Command,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub enum Command {
     /// End a Session. Its requests are rejected and its open streams are closed
     Revoke(SessionArguments),
     /// Suspend a Session until it is unlocked
@@ -33,30 +34,37 @@ enum Command {
     Unlock(SessionArguments),
 }
 
-#[derive(Debug, clap::Args)]
-struct SessionArguments {
+/// Which Session.
+#[derive(Debug, Clone, clap::Args)]
+pub struct SessionArguments {
     /// The name of the Session
+    #[arg(add = clap_complete::ArgValueCompleter::new(names::complete))]
     name: String,
     /// Wait until every reachable node enforces the change, and print how long that took
     #[arg(long)]
     wait: bool,
     /// The longest time that --wait waits
-    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    timeout: u64,
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_timeout)]
+    timeout: Duration,
+}
+
+/// A bare number is seconds.
+fn parse_timeout(text: &str) -> Result<Duration, String> {
+    text.parse::<u64>().map_or_else(|_| time::parse_span(text), |seconds| time::parse_span(&format!("{seconds}s")))
 }
 
 /// Runs the subcommand.
 ///
 /// # Errors
 /// If there is no such Session, the server refuses, or the wait takes too long.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (which, done, effect) = match &arguments.command {
+pub async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Result<()> {
+    let (which, done, effect) = match command {
         Command::Revoke(which) => (which, "revoked", "refused"),
         Command::Lock(which) => (which, "locked", "refused"),
         Command::Unlock(which) => (which, "unlocked", "accepted"),
     };
     let began = Instant::now();
-    let index = match &arguments.command {
+    let index = match command {
         Command::Revoke(_) => revoke(cluster, &which.name).await?,
         Command::Lock(_) => set_lock(cluster, &which.name, true).await?,
         Command::Unlock(_) => set_lock(cluster, &which.name, false).await?,
@@ -65,7 +73,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
     if !which.wait {
         return Ok(output::result(&format!("Session {name} {done}\n"))?);
     }
-    wait::until(cluster, index, &[], Duration::from_secs(which.timeout)).await?;
+    wait::until(cluster, index, &[], which.timeout).await?;
     let took = began.elapsed().as_millis();
     Ok(output::result(&format!("Session {name} {done}; {effect} by every reachable node after {took} ms\n"))?)
 }

@@ -9,7 +9,10 @@ use octelium_api::{
 };
 use tonic::{Code, Request, Status, metadata::MetadataValue};
 
-use super::create::{config, secret};
+use super::{
+    create::{config, secret},
+    price,
+};
 use crate::{
     input, kinds, names,
     output::{self, Format, plain},
@@ -32,11 +35,14 @@ enum Command {
     /// Replace the data of a Config
     #[command(visible_aliases = ["cfg", "conf"])]
     Config(ConfigArguments),
+    /// Load the prices and limits of models over the built-in ones, in place of those loaded before
+    #[command(alias = "price")]
+    Prices(price::Load),
     /// Approve or reject a Device
-    #[command(visible_alias = "dev")]
+    #[command(hide = true, alias = "dev")]
     Device(Decision),
     /// Approve or reject an Authenticator
-    #[command(visible_alias = "authn")]
+    #[command(hide = true, alias = "authn")]
     Authenticator(Decision),
     /// Remove a User's link to their account at an IdentityProvider
     #[command(visible_alias = "usr")]
@@ -76,15 +82,22 @@ struct ConfigArguments {
 
 #[derive(Debug, clap::Args)]
 struct Decision {
-    /// The name of the resource
-    #[arg(add = ArgValueCompleter::new(names::complete))]
-    name: String,
+    #[command(flatten)]
+    which: Which,
     /// Allow its use
     #[arg(long, conflicts_with = "reject")]
     approve: bool,
     /// Forbid its use
     #[arg(long)]
     reject: bool,
+}
+
+/// Which Device or Authenticator.
+#[derive(Debug, clap::Args)]
+pub struct Which {
+    /// The name of the resource
+    #[arg(add = ArgValueCompleter::new(names::complete))]
+    name: String,
     /// Print the resource in this format
     #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
     out: Option<Format>,
@@ -118,38 +131,41 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
             cluster.control(async |control| control.unlink_user(request.clone()).await).await.map_err(perhaps_done)?;
             Ok(output::result(&format!("User `{}` unlinked from `{}`\n", plain(name), plain(unlink)))?)
         }
-        Command::Device(arguments) => {
-            use device::spec::State;
-            let Some(state) = arguments.choose(State::Active, State::Rejected) else { return Ok(()) };
-            let (mut device, read): (Device, _) = get(cluster, Kind::Device, &arguments.name).await?;
-            device.spec.get_or_insert_default().state = state.into();
-            let updated = cluster.core(async |core| core.update_device(read.matching(device.clone())?).await).await;
-            tell(&updated.map_err(|error| read.explain(error))?.into(), arguments.out)
-        }
-        Command::Authenticator(arguments) => {
-            use authenticator::spec::State;
-            let Some(state) = arguments.choose(State::Active, State::Rejected) else { return Ok(()) };
-            let (mut authenticator, read): (Authenticator, _) =
-                get(cluster, Kind::Authenticator, &arguments.name).await?;
-            authenticator.spec.get_or_insert_default().state = state.into();
-            let updated =
-                cluster.core(async |core| core.update_authenticator(read.matching(authenticator.clone())?).await).await;
-            tell(&updated.map_err(|error| read.explain(error))?.into(), arguments.out)
-        }
+        Command::Device(arguments) => arguments.run(cluster, Kind::Device).await,
+        Command::Authenticator(arguments) => arguments.run(cluster, Kind::Authenticator).await,
+        Command::Prices(arguments) => price::load(cluster, arguments).await,
     }
 }
 
 impl Decision {
-    fn choose<T>(&self, approved: T, rejected: T) -> Option<T> {
-        match (self.approve, self.reject) {
-            (true, _) => Some(approved),
-            (false, true) => Some(rejected),
-            // Scripts may count on this being no failure.
-            (false, false) => {
-                output::note("nothing to change: pass --approve or --reject");
-                None
-            }
+    async fn run(&self, cluster: &mut Cluster, kind: Kind) -> anyhow::Result<()> {
+        // Scripts may count on this being no failure.
+        if !self.approve && !self.reject {
+            output::note("nothing to change: pass --approve or --reject");
+            return Ok(());
         }
+        Box::pin(decide(cluster, kind, &self.which, self.approve)).await
+    }
+}
+
+/// Approves or rejects a Device or an Authenticator.
+///
+/// # Errors
+/// If there is no such resource, or the server refuses.
+pub async fn decide(cluster: &mut Cluster, kind: Kind, which: &Which, is_approved: bool) -> anyhow::Result<()> {
+    if kind == Kind::Device {
+        use device::spec::State;
+        let (mut device, read): (Device, _) = get(cluster, kind, &which.name).await?;
+        device.spec.get_or_insert_default().set_state(if is_approved { State::Active } else { State::Rejected });
+        let updated = cluster.core(async |core| core.update_device(read.matching(device.clone())?).await).await;
+        tell(&updated.map_err(|error| read.explain(error))?.into(), which.out)
+    } else {
+        use authenticator::spec::State;
+        let (mut authenticator, read): (Authenticator, _) = get(cluster, kind, &which.name).await?;
+        authenticator.spec.get_or_insert_default().set_state(if is_approved { State::Active } else { State::Rejected });
+        let updated =
+            cluster.core(async |core| core.update_authenticator(read.matching(authenticator.clone())?).await).await;
+        tell(&updated.map_err(|error| read.explain(error))?.into(), which.out)
     }
 }
 

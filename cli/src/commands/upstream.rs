@@ -1,21 +1,23 @@
-//! `upstream`: shows how a Service's endpoints and the targets of its models are doing.
+//! `get upstreams`: shows how a Service's endpoints and the targets of its models are doing.
 
 use std::time::Duration;
 
 use clap::Subcommand;
+use clap_complete::ArgValueCompleter;
 use octelium_api::control::{EndpointState, ListTargetsRequest, ListTargetsResponse, TargetState};
 use serde_json::{Value, json};
 
 use crate::{
-    output::{self, Format},
+    listing::{Listing, Row, Verb, View},
+    names, output,
     session::Cluster,
-    table, targets, time,
+    targets, time,
 };
 
 const COLUMNS: [&str; 8] = ["Model", "Target", "State", "First token", "Attempts", "Failures", "Last failure", "Slots"];
 const ENDPOINT_COLUMNS: [&str; 4] = ["Config", "Endpoint", "State", "Cause"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -25,14 +27,17 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Show the state of each endpoint, and of each target with its slots and its failures since the Service last changed
-    Get {
-        /// The name of the Service
-        #[arg(value_parser = targets::service_name)]
-        service: String,
-        /// Print the result in this format
-        #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]
-        out: Option<Format>,
-    },
+    Get(Get),
+}
+
+/// Whose upstreams.
+#[derive(Debug, clap::Args)]
+pub struct Get {
+    /// The name of the Service
+    #[arg(value_parser = targets::service_name, add = ArgValueCompleter::new(names::complete))]
+    service: String,
+    #[command(flatten)]
+    view: View,
 }
 
 /// Runs the subcommand.
@@ -40,37 +45,46 @@ enum Command {
 /// # Errors
 /// If there is no such Service, or the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let Command::Get { service, out } = &arguments.command;
+    let Command::Get(arguments) = &arguments.command;
+    get(cluster, arguments, Verb::Get).await
+}
+
+/// Prints a table of targets, and one of endpoints.
+///
+/// # Errors
+/// As [`run`].
+pub async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let request = ListTargetsRequest { service: service.clone() };
     let all = cluster.control(async |control| control.list_targets(request.clone()).await).await?;
     if all.silent_nodes > 0 {
         output::warning(&format!("{} node(s) did not respond, and are left out", all.silent_nodes));
     }
-    Ok(output::result(&match out {
-        Some(format) => {
-            let targets: Value = all.targets.iter().map(document).collect();
-            let endpoints: Value = all.endpoints.iter().map(endpoint_document).collect();
-            output::document(
-                &json!({ "targets": targets, "endpoints": endpoints, "nodes": all.nodes, "silentNodes": all.silent_nodes }),
-                *format,
-            )?
-        }
-        None => tables(&all),
-    })?)
+    if view.is_document() || (all.targets.is_empty() && all.endpoints.is_empty()) {
+        let targets: Value = all.targets.iter().map(document).collect();
+        let endpoints: Value = all.endpoints.iter().map(endpoint_document).collect();
+        let document =
+            json!({ "targets": targets, "endpoints": endpoints, "nodes": all.nodes, "silentNodes": all.silent_nodes });
+        let empty = "The Service has no models, and no endpoints that are balanced or checked.\n";
+        return view.print(verb, Listing { columns: &[], rows: Vec::new(), document, empty });
+    }
+    Ok(output::result(&tables(&all, view, verb))?)
 }
 
-fn tables(ListTargetsResponse { targets, endpoints, nodes, .. }: &ListTargetsResponse) -> String {
+fn tables(
+    ListTargetsResponse { targets, endpoints, nodes, .. }: &ListTargetsResponse,
+    view: &View,
+    verb: Verb,
+) -> String {
     let mut tables = Vec::new();
     if !targets.is_empty() {
-        tables.push(table::text(&COLUMNS, targets.iter().map(|target| cells(target, *nodes)).collect()));
+        let rows = targets.iter().map(|one| Row::new(&format!("{}/{}", one.config, one.model), cells(one, *nodes)));
+        tables.push(view.rows(verb, &COLUMNS, rows.collect()));
     }
     if !endpoints.is_empty() {
-        tables.push(table::text(&ENDPOINT_COLUMNS, endpoints.iter().map(|one| endpoint_cells(one, *nodes)).collect()));
+        let rows = endpoints.iter().map(|one| Row::new(&one.origin, endpoint_cells(one, *nodes)));
+        tables.push(view.rows(verb, &ENDPOINT_COLUMNS, rows.collect()));
     }
-    if tables.is_empty() {
-        return "The Service has no models, and no endpoints that are balanced or checked.\n".to_owned();
-    }
-    tables.join("\n")
+    tables.join(if view.is_for_person() { "\n" } else { "" })
 }
 
 fn endpoint_cells(endpoint: &EndpointState, nodes: u64) -> Vec<String> {

@@ -1,6 +1,7 @@
-//! `usage`: what requests to language models have used and cost.
+//! `get usage`: what requests to language models have used and cost.
 
-use clap::{Subcommand, ValueEnum};
+use clap::Subcommand;
+use clap_complete::ArgValueCandidates;
 pub(super) use octelium_api::usage::dollars;
 use octelium_api::{
     control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage},
@@ -9,12 +10,17 @@ use octelium_api::{
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use tonic::Code;
 
-use crate::{output, session::Cluster, table, targets};
+use crate::{
+    listing::{self, Listing, Out, Row, Verb, View},
+    output, period,
+    session::Cluster,
+    targets,
+};
 
 /// The names of [`FIGURES`] in a table.
 const HEADINGS: [&str; 5] = ["Requests", "Input", "Output", "Cache read", "Cache write"];
 
-/// The subcommand.
+/// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -27,17 +33,19 @@ enum Command {
     Get(Get),
 }
 
+/// Which usage.
 #[derive(Debug, clap::Args)]
-struct Get {
+#[command(after_help = "INPUT includes cached tokens. Rows add up to the total, except by `group`.")]
+pub struct Get {
     /// Print one row for each combination of these
     #[arg(long, value_delimiter = ',', default_value = "user,model", value_name = "COLUMNS",
         value_parser = ["user", "payer", "group", "key", "end-user", "model", "provider", "day", "month", "service", "team"])]
     by: Vec<String>,
-    /// The first day, in UTC, such as 2026-12-01
-    #[arg(long, value_name = "DAY")]
+    /// From the whole day, in UTC, of this time, such as 7d, yesterday or 2026-12-01
+    #[arg(long, value_name = "TIME", value_parser = period::first_day)]
     since: Option<String>,
-    /// The last day, in UTC
-    #[arg(long, value_name = "DAY")]
+    /// Up to the whole day of this time
+    #[arg(long, value_name = "TIME", value_parser = period::last_day)]
     until: Option<String>,
     /// Only this month, in UTC, such as 2026-12
     #[arg(long, conflicts_with_all = ["since", "until"])]
@@ -51,6 +59,9 @@ struct Get {
     /// Only requests of Users who were in this Group
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
+    /// Only requests of this team
+    #[arg(long, value_name = "NAME")]
+    team: Option<String>,
     /// Only requests with this key or Credential
     #[arg(long, value_name = "NAME")]
     key: Option<String>,
@@ -69,19 +80,28 @@ struct Get {
     /// Only the N costliest, and the rest as `(other)`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     top: Option<u32>,
-    /// Print the result in this format
-    #[arg(short, long, visible_alias = "output", value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
+    /// Output format: table, csv, name, json, yaml or jsonpath=EXPRESSION
+    #[arg(short, long, visible_alias = "output", default_value = "table", value_name = "FORMAT", value_parser = parse_format)]
+    #[arg(add = ArgValueCandidates::new(|| listing::candidates().into_iter().chain(["csv".into()]).collect::<Vec<_>>()))]
     out: Format,
+    /// Omit the header and the total
+    #[arg(long)]
+    no_headers: bool,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
+#[derive(Debug, Clone)]
 enum Format {
-    /// Aligned columns, and the total
-    Table,
-    /// One JSON document
-    Json,
-    /// A header and the rows, without the total
+    /// A header and the rows, without the total.
     Csv,
+    Common(Out),
+}
+
+fn parse_format(text: &str) -> Result<Format, String> {
+    match text {
+        "csv" => Ok(Format::Csv),
+        "table" => Ok(Format::Common(Out::Wide)),
+        _ => listing::parse(text).map(Format::Common).map_err(|error| error.replace("one of ", "one of csv, ")),
+    }
 }
 
 /// Runs the subcommand.
@@ -89,15 +109,31 @@ enum Format {
 /// # Errors
 /// If the server refuses.
 pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let Command::Get(get) = &arguments.command;
+    let Command::Get(arguments) = &arguments.command;
+    get(cluster, arguments, Verb::Get).await
+}
+
+/// Prints the report.
+///
+/// # Errors
+/// As [`run`].
+pub async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow::Result<()> {
     let found = fetch(cluster, get).await?;
     for warning in &found.warnings {
         output::warning(warning);
     }
-    Ok(output::result(&match get.out {
-        Format::Table => text(&get.by, &found),
-        Format::Json => json(&get.by, &found)?,
-        Format::Csv => csv(&get.by, &found),
+    let Format::Common(out) = &get.out else {
+        let text: String = csv(&get.by, &found).split_inclusive('\n').skip(usize::from(get.no_headers)).collect();
+        return Ok(output::result(&text)?);
+    };
+    let view = View { out: Some(out.clone()), no_headers: get.no_headers };
+    Ok(output::result(&match out {
+        Out::Document(output::Format::Json) => json(&get.by, &found)?,
+        Out::Document(_) | Out::Path(_) => {
+            let document = serde_json::from_str(&json(&get.by, &found)?)?;
+            view.text(verb, Listing { columns: &[], rows: Vec::new(), document, empty: "" })?
+        }
+        Out::Name | Out::Wide => text(&get.by, &found, &view, verb),
     })?)
 }
 
@@ -112,6 +148,7 @@ async fn fetch(cluster: &mut Cluster, get: &Get) -> anyhow::Result<SummarizeUsag
         service: text(&get.service),
         user: text(&get.user),
         group: text(&get.group),
+        team: text(&get.team),
         key: text(&get.key),
         model: text(&get.model),
         payer: text(&get.payer),
@@ -149,8 +186,8 @@ fn append(found: &mut SummarizeUsageResponse, mut page: SummarizeUsageResponse) 
     found.total = Some(sum(found.total.iter().chain(&page.total)));
 }
 
-fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
-    if found.rows.is_empty() {
+fn text(by: &[String], found: &SummarizeUsageResponse, view: &View, verb: Verb) -> String {
+    if found.rows.is_empty() && view.is_for_person() {
         return "No usage was recorded\n".to_owned();
     }
     let has_unpriced = found.rows.iter().any(|row| row.unpriced_requests > 0);
@@ -159,11 +196,12 @@ fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
     let mut columns: Vec<_> = by.iter().map(String::as_str).chain(HEADINGS).chain(["USD"]).collect();
     columns.extend(&["Unpriced requests", "Estimated requests", "Estimated USD"][shown.clone()]);
     let label = (0..by.len()).map(|column| if column == 0 { "TOTAL".to_owned() } else { String::new() }).collect();
-    let total = found.total.clone().map(|total| Usage { names: label, ..total });
+    let total = found.total.clone().filter(|_| view.is_for_person()).map(|total| Usage { names: label, ..total });
     let line = |row: &Usage| {
         cells(row.names.iter().cloned(), row, "unpriced").chain(inexact(row)[shown.clone()].to_vec()).collect()
     };
-    table::text(&columns, found.rows.iter().chain(&total).map(line).collect())
+    let rows = found.rows.iter().chain(&total).map(|row| Row::new(&row.names.join(","), line(row)));
+    view.rows(verb, &columns, rows.collect())
 }
 
 /// The columns and a row, as a JSON object. A tree of a million rows would take gigabytes.
@@ -200,6 +238,10 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+
+    fn text(by: &[String], found: &SummarizeUsageResponse) -> String {
+        super::text(by, found, &View { out: None, no_headers: false }, Verb::Get)
+    }
 
     fn document(by: &[String], found: &SummarizeUsageResponse) -> Value {
         serde_json::from_str(&super::json(by, found).unwrap()).unwrap()

@@ -49,7 +49,7 @@ fn ending(status: &GetStatusResponse, now: SystemTime) -> Option<String> {
     let name = &session.credential_ref.as_ref()?.name;
     (left < ENDS_SOON).then(|| {
         format!(
-            "the Credential {0} expires in {1}, and your Session with it: set a later spec.expiresAt with `octeliumctl edit credential {0}`, \
+            "the Credential {0} expires in {1}, and your Session with it: extend it with `octeliumctl set credential {0} spec.expiresAt=TIME`, \
              then create a new token with `octeliumctl create credential {0} --rotate`",
             plain(name),
             time::span(left)

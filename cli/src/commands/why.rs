@@ -14,24 +14,15 @@ use octelium_api::{
 use crate::{
     UsageError, input,
     output::{self, Colour, Format},
+    period,
     session::Cluster,
 };
 
 const BODY_BYTES_MAX: u64 = 1 << 20;
 
-const EXAMPLES: &str = "\
-Examples:
-  octeliumctl why a00a0349f5914a8e0000000000000004
-  octeliumctl why a00a0349f5914a8e0000000000000004 --content
-  octeliumctl why req_011CSHoEeqs5C35K2UUqR7Fy
-  octeliumctl why --as alice DELETE orders/v1/items/7
-  octeliumctl why --key ci POST https://orders.example.com/v1/items -H 'X-Team: a' -d @item.json
-  octeliumctl why --as alice ai --model gpt-5
-  octeliumctl why --as alice tools --tool github_delete_repo -d '{\"name\": \"site\"}'";
-
 /// The subcommand.
 #[derive(Debug, clap::Args)]
-#[command(group = ArgGroup::new("caller"), after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("caller"))]
 pub struct Arguments {
     /// A request's ID, the gateway's or the provider's. Or, with a caller, [METHOD] URL, where URL may be SERVICE/PATH
     #[arg(value_name = "ID | [METHOD] URL", required = true, num_args = 1..=2)]
@@ -75,8 +66,8 @@ pub struct Arguments {
     /// The tool's annotations as a JSON object, in place of those that its server lists
     #[arg(long, value_name = "JSON", requires = "tool")]
     annotations: Option<String>,
-    /// Decide as at this time, such as 2030-01-31T22:00:00Z
-    #[arg(long, value_name = "TIME", requires = "caller")]
+    /// Decide as at this time, such as 2030-01-31T22:00:00Z, or so long from now
+    #[arg(long, value_name = "TIME", value_parser = period::future, requires = "caller")]
     at: Option<prost_types::Timestamp>,
     /// Print the explanation in this format
     #[arg(short, long, visible_alias = "output", value_enum, value_name = "FORMAT")]

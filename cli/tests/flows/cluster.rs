@@ -101,7 +101,7 @@ fn a_rotation_whose_node_dies_says_how_to_go_on() {
     for (calls, code, expected) in [
         (0, 7, "answered; run the command again"),
         (1, 7, "no rotation was started"),
-        (2, 7, "the rotation may have started: `octeliumctl cluster rotate --status`"),
+        (2, 7, "the rotation may have started: `octeliumctl rotate cluster --status`"),
         (3, 0, "waiting for the node; the rotation goes on"),
     ] {
         server.die_after(calls);

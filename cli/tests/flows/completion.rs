@@ -23,6 +23,8 @@ fn kinds_and_names_are_suggested() {
     let server = Server::start();
     assert!(suggested(&server, &["get", "serv"]).contains(&"service".to_owned()));
     assert_eq!(suggested(&server, &["get", "user", "a"]), Vec::<String>::new(), "without a Session");
+    assert_eq!(suggested(&server, &["describe", "mod"]), ["models"]);
+    assert_eq!(suggested(&server, &["appr"]), ["approve"], "without the earlier spelling");
     assert_eq!(server.count("Authenticate"), 0);
     log_in(&server);
     for name in ["ann", "abe", "bob"] {

@@ -180,6 +180,16 @@ fn other_commands_take_kind_and_name_as_one_word() {
 }
 
 #[test]
+fn a_resource_may_have_the_name_of_a_noun() {
+    let server = start();
+    for (name, line) in [("cache", "delete user cache"), ("node", "delete --ignore-not-found user node")] {
+        server.put(core::User { metadata: Some(crate::named(name)), ..Default::default() }.into());
+        assert_eq!(ok(&server, &format!("describe -o name user {name}")), format!("{name}\n"));
+        assert_eq!(ok(&server, line), format!("User {name} deleted\n"));
+    }
+}
+
+#[test]
 fn a_tip_is_never_destructive() {
     let server = start();
     for (line, forbidden) in [
@@ -204,10 +214,21 @@ fn a_tip_is_never_destructive() {
         ("aply", "'apply'"),
         ("apply api.yaml --dryrun", "'--dry-run'"),
         ("list", "octeliumctl get KIND"),
-        ("create service", "octeliumctl apply -f FILE"),
+        ("create service", "--upstream"),
         ("create -f api.yaml", "octeliumctl apply -f FILE"),
         ("config use-context", "config use-cluster"),
-        ("get nodes", "cluster status"),
+        ("nodes", "`get nodes` lists"),
+        ("edit model fast", "edit service NAME"),
+        ("delete events", "describe events"),
+        ("create node a", "--join"),
+        ("rotate key ci", "create key --help"),
+        ("reset user ann", "`get user` lists"),
+        ("get modles", "did you mean `models`?"),
+        ("reset budget", "<NAME>"),
+        ("delete user/ann team/red", "`delete team NAME NAME`"),
+        ("approve", "<ID>"),
+        ("delete --dry-run node abcd", "unexpected argument '--dry-run'"),
+        ("get usage --since soon", "or today"),
     ] {
         let run = run(&server, line);
         assert!(run.code == 2 && run.err.contains(tip), "{line}: {run:?}");

@@ -20,6 +20,17 @@ fn start() -> (Server, String) {
 }
 
 #[test]
+fn at_a_node_that_knows_no_writers_every_removed_field_is_named() {
+    let (server, directory) = start();
+    let [first, second] = ["{attrs: {a: 1}}", "{}"].map(|spec| {
+        manifest(&server, "team-a/older-node.yaml", &group("one").replace("{}", spec));
+        server.run(&["apply", directory.as_str()])
+    });
+    assert_eq!((first.code, first.err.as_str(), second.code), (0, "", 0), "{}", second.err);
+    assert!(second.err.contains("Group one: removed spec.attrs.a, whose writer is not recorded"), "{}", second.err);
+}
+
+#[test]
 fn what_a_directory_no_longer_describes_goes() {
     let (server, directory) = start();
     manifest(&server, "team-a/1.yaml", &format!("{}---\n{}", group("one"), group("two")));

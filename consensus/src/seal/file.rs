@@ -43,7 +43,7 @@ impl KeyFile {
             match self.wrapping() {
                 Some(_) => tracing::warn!(
                     "the sealing key is wrapped now, but the disk and its copies may still hold it: once all nodes wrap it, run \
-                     `octeliumctl cluster rotate`"
+                     `octeliumctl rotate cluster`"
                 ),
                 None => tracing::warn!("the sealing key is no longer wrapped"),
             }

@@ -73,7 +73,7 @@ keyspace! {
         expiry: "by a rotation after a theft",
     };
     /// The table of models that an operator has loaded.
-    PRICES = "prices", Backup, Added { level: Level::CATALOG, bound: "one, of 4 MiB", expiry: "by `price reset`" };
+    PRICES = "prices", Backup, Added { level: Level::CATALOG, bound: "one, of 4 MiB", expiry: "by `reset prices`" };
     /// Files and batches at providers, by their owners.
     STORED = "stored-object/", Backup, Added {
         level: Level::OWNERS,
@@ -111,7 +111,7 @@ keyspace! {
     SCIM_TURNS = "scim/turn/", Cluster;
     /// Responses to changes, by request ID.
     ANSWERS = "answer/", Cluster;
-    /// Revisions, and marks of those that no collector has yet.
+    /// Revisions, marks of those that no collector has yet, and for each resource up to 40 KiB on who wrote its fields.
     HISTORY = "history/", Cluster;
     /// Failures of ACME's CA as a whole.
     ACME_CA = "acme/ca", Cluster;

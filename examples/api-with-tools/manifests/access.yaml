@@ -14,23 +14,11 @@ kind: User
 metadata: {name: fay}
 spec: {type: HUMAN, groups: [finance]}
 ---
-# Who may connect to the MCP server.
-kind: Policy
-metadata: {name: tools}
-spec:
-  rules:
-  - name: agents
-    effect: ALLOW
-    condition: {match: '"agents" in ctx.user.spec.groups && ctx.service.metadata.name == "tools.default"'}
----
-# Who may use which operation, directly or as a tool. No rule lets agents delete an order, so they don't see that tool.
+# The operations that agents may use, directly or as tools. No rule lets agents delete an order, so they don't see that tool.
 kind: Policy
 metadata: {name: orders}
 spec:
   rules:
-  - name: finance
-    effect: ALLOW
-    condition: {match: '"finance" in ctx.user.spec.groups && ctx.service.metadata.name == "orders.default"'}
   - name: agents-read
     effect: ALLOW
     condition: {match: '"agents" in ctx.user.spec.groups && ctx.request.openapi.operation == "getOrder"'}

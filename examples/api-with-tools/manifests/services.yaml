@@ -2,22 +2,19 @@
 kind: Service
 metadata: {name: orders}
 spec:
-  mode: HTTP
-  isPublic: true
+  upstream: http://127.0.0.1:8000
+  allow: {groups: [finance]}
   authorization: {policies: [orders]}
   config:
-    upstream: {url: "http://127.0.0.1:8000"}
     http:
       openapi: {fromConfig: orders-openapi}
       auth: {bearer: {fromSecret: orders-token}}
 ---
-# An MCP server with a tool for each operation. A call must pass the Policies of both Services.
+# An MCP server with a tool for each operation. A call must be allowed by both Services.
 kind: Service
 metadata: {name: tools}
 spec:
-  mode: MCP
-  isPublic: true
-  authorization: {policies: [tools]}
+  allow: {groups: [agents]}
   config:
     mcp:
       endpoint: /mcp

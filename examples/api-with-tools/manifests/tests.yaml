@@ -16,7 +16,7 @@ spec:
     - DELETE orders/orders/7
   - caller: {user: fay}
     allow:
-    - {request: POST orders/orders/7/refunds, json: {cents: 500}, rule: finance}
+    - {request: POST orders/orders/7/refunds, json: {cents: 500}, rule: spec.allow}
     deny:
     - {request: tools, tool: orders_getOrder, arguments: {id: 7}}
   - name: a person outside finance

@@ -42,7 +42,7 @@ groups:
           or increase(octelium_budget_warnings_total{job=~".*"}[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The budget {{ $labels.octelium_plugin }} has reached {{ $labels.octelium_percent }} %. `octeliumctl ratelimit get` shows whose it is."
+          summary: "The budget {{ $labels.octelium_plugin }} has reached {{ $labels.octelium_percent }} %. `octeliumctl get ratelimits` shows whose it is."
 
   - name: octelium-cluster
     rules:
@@ -147,13 +147,13 @@ groups:
         expr: max(octelium_acme_certificates_expiring{job=~".*"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A certificate from ACME wasn't renewed, and expires soon. `octeliumctl get certificate` shows why."
+          summary: "A certificate from ACME wasn't renewed, and expires soon. `octeliumctl get certificates` shows why."
       - alert: OcteliumAcmeOrderFailing
         expr: max(octelium_acme_orders_failing{job=~".*"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "A certificate can't be obtained or renewed. `octeliumctl get certificate` shows why."
+          summary: "A certificate can't be obtained or renewed. `octeliumctl get certificates` shows why."
       - alert: OcteliumRouteClosed
         expr: max(octelium_kubernetes_routes_closed{job=~".*"}) > 0
         for: 10m
@@ -166,12 +166,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Two scheduled backups were missed. `octeliumctl cluster status` shows why."
+          summary: "Two scheduled backups were missed. `octeliumctl get nodes` shows why."
       - alert: OcteliumRecordsNotArchived
         expr: octelium_archive_failing_seconds{job=~".*"} > 3600
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't upload its records. `octeliumctl cluster status` shows why."
+          summary: "{{ $labels.instance }} can't upload its records. `octeliumctl get nodes` shows why."
       - alert: OcteliumRootCredentialExpiring
         expr: min(octelium_root_credential_expiry_timestamp_seconds{job=~".*"}) - time() < 30 * 86400
         labels: {severity: warning}

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 pub const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
-/// What is below these repeats `spec.config`. With its descriptions, the definition would be too large for `kubectl apply`.
-const NAMED_CONFIGS: &str = "Service.spec.dynamicConfig.configs.";
+/// Their blocks repeat those of `spec.config`. With their members, the definition would be too large for `kubectl apply`.
+const NAMED_CONFIGS: &str = "Service.spec.dynamicConfig.configs";
 /// For the same reason, what these share with `spec.config.http` is described only there.
 const PROTOCOL_BLOCKS: [&str; 2] = ["Service.spec.config.llm.", "Service.spec.config.mcp."];
 
@@ -78,14 +78,7 @@ impl Walk {
         };
         let is_shared = PROTOCOL_BLOCKS.iter().any(|block| parent.starts_with(block))
             && self.ancestors.iter().any(|message| message.full_name().contains(".Config.HTTP."));
-        match parent.strip_prefix(NAMED_CONFIGS) {
-            Some(_) => nullable(schema),
-            None if is_shared => nullable(schema),
-            None if parent == NAMED_CONFIGS.trim_end_matches('.') && schema["properties"].is_object() => {
-                described(nullable(schema), &format!("See `spec.config.{}`.", field.name()))
-            }
-            None => described(nullable(schema), &(self.describe)(&path)),
-        }
+        if is_shared { nullable(schema) } else { described(nullable(schema), &(self.describe)(&path)) }
     }
 
     fn single(&mut self, of: Type, path: &str) -> Value {
@@ -141,6 +134,12 @@ impl Walk {
             }
         } else if name.ends_with(".HTTP.Plugin") || name.ends_with(".MCP.Plugin") {
             members["ratelimit"] = alias(&members["rateLimit"], "rateLimit");
+        }
+        if path == NAMED_CONFIGS {
+            let blocks = members.as_object_mut().into_iter().flatten();
+            for (name, block) in blocks.filter(|(_, block)| block["properties"].is_object()) {
+                *block = alias(block, &format!("spec.config.{name}"));
+            }
         }
         object(members)
     }

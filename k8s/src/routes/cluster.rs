@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use octelium_api::{Kind, Object, name, route, team};
+use octelium_api::{Kind, Object, long_form, name, route, team};
 use octelium_consensus::{Change, State};
 use octelium_control::owned::routes::Owner;
 use octelium_routes::{Cluster, Key, Team};
@@ -81,7 +81,7 @@ pub fn fill(empty: &Cluster, state: &State) -> Cluster {
         // Only these can be backends.
         if let Object::Service(service) = object
             && let Some(spec) =
-                service.spec.as_ref().filter(|spec| spec.is_public && object.name() != name::API_SERVICE)
+                service.spec.as_ref().filter(|spec| long_form::is_public(spec) && object.name() != name::API_SERVICE)
         {
             cluster.services.insert(object.name().to_owned(), spec.is_anonymous);
         }

@@ -20,3 +20,4 @@ pub(crate) mod store;
 pub(crate) mod upgrade;
 pub(crate) mod upstreams;
 pub(crate) mod version;
+pub(crate) mod writers;

@@ -14,5 +14,6 @@ pub mod keys;
 pub mod login;
 pub mod logout;
 pub mod notice;
+mod paging;
 pub mod playground;
 pub mod service;

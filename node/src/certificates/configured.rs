@@ -119,18 +119,27 @@ impl ConfiguredCertificates {
     /// which they renew it.
     pub fn of(&self, host: &str, is_routed: impl FnOnce() -> bool) -> Option<Arc<CertifiedKey>> {
         let automatic = || {
-            let in_secrets = self.in_secrets.load();
-            let valid = in_secrets.automatic.covering(host).filter(|one| one.is_valid(now()));
-            let latest = valid.max_by_key(|one| one.end)?;
+            let latest = self.automatic(host)?;
             let is_shown = match is_api_host(host, &self.domain) {
-                true => in_secrets.includes_api,
+                true => self.in_secrets.load().includes_api,
                 false => octelium_api::name::is_within(host, &self.domain) || is_routed(),
             };
-            is_shown.then(|| latest.key.clone())
+            is_shown.then_some(latest)
         };
         let invalid =
             || Some(self.in_files.load().iter().find(|one| one.certificate.is_for(host))?.certificate.key.clone());
         self.own(host).or_else(automatic).or_else(invalid)
+    }
+
+    /// The certificate for a client of the control API that doesn't know the cluster's CA, whatever `includeAPI` says.
+    pub(super) fn public(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        self.own(host).or_else(|| self.automatic(host))
+    }
+
+    fn automatic(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        let in_secrets = self.in_secrets.load();
+        let valid = in_secrets.automatic.covering(host).filter(|one| one.is_valid(now()));
+        valid.max_by_key(|one| one.end).map(|latest| latest.key.clone())
     }
 
     /// The certificate for callers that send no host name: the first file's, or else the one for the domain.

@@ -4,7 +4,7 @@ use std::{cell::LazyCell, collections::HashSet, sync::Arc};
 
 use anyhow::Result;
 use octelium_actors::StateFeed;
-use octelium_api::{Kind, Object, name};
+use octelium_api::{Kind, Object, long_form, name};
 use octelium_control::{
     certificates::is_automatic,
     lint::{Applied, Linter},
@@ -78,7 +78,7 @@ impl Linter for CertificateLinter {
             |host: &str| in_files.iter().any(|one| one.is_for(host)) || in_secrets.own.covering(host).next().is_some();
         for (resource, warnings) in resources.iter().zip(&mut warnings) {
             let Some(Applied { object: object @ Object::Service(service), .. }) = resource else { continue };
-            if !service.spec.as_ref().is_some_and(|spec| spec.is_public) {
+            if !service.spec.as_ref().is_some_and(long_form::is_public) {
                 continue;
             }
             let usual = (name::hosts(object.name(), domain).public_fqdn, name::split_service(object.name()).1);

@@ -1,4 +1,4 @@
-//! Answers `octeliumctl get certificate`.
+//! Answers `octeliumctl get certificates`.
 
 use std::collections::BTreeSet;
 

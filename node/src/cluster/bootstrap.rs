@@ -53,7 +53,7 @@ pub async fn permit(config: &Config, startup: &StartupStage) -> Result<bool> {
             None => return Ok(false),
             Some(found) => format!(
                 "{directory} is empty, and {found}: no other cluster is made. If this node belongs to it, mount its data there; if that is lost, take the node out \
-                 with `octeliumctl cluster remove`; a new node joins with --join and a token of `octelium-node token create`"
+                 with `octeliumctl delete node`; a new node joins with --join and a token of `octelium-node token create`"
             ),
         },
     };

@@ -94,7 +94,7 @@ impl JoinHandler {
     /// A node that joins gets the keys that are being replaced, and their successors.
     fn check_no_rotation(&self) -> Result<()> {
         if key_rotation::is_under_way(&self.control.watch().borrow()) {
-            bail!("no node can join while keys are rotated: see `octeliumctl cluster rotate --status`");
+            bail!("no node can join while keys are rotated: see `octeliumctl rotate cluster --status`");
         }
         Ok(())
     }
@@ -117,8 +117,8 @@ impl JoinHandler {
         let knows_it = |member: &Member| member.id == node && (member.is_voter || member.address != address);
         if replica.known_members().iter().any(knows_it) {
             bail!(
-                "node {node:016x} is a member already: if its data directory is whole, start it without --join; if not, take it out with `octeliumctl cluster \
-                 remove {node:016x}` and give it an empty one"
+                "node {node:016x} is a member already: if its data directory is whole, start it without --join; if not, take it out with `octeliumctl delete \
+                 node {node:016x}` and give it an empty one"
             );
         }
         Ok(())

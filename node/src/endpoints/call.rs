@@ -159,7 +159,7 @@ impl<'a> Call<'a> {
             return Err(Refusal::new(status, Code::HostUnknown, "not the host of this connection"));
         }
         // For log-ins too: the Credential may have been revoked since the last view.
-        let too_old = "this node has not heard from the cluster's leader for too long; try again, or another node. `octeliumctl cluster status` tells which \
+        let too_old = "this node has not heard from the cluster's leader for too long; try again, or another node. `octeliumctl get nodes` tells which \
                        nodes are missing, and so does `octelium-node status` on this node's machine";
         let view_age = if self.need == Some(Need::OldViews) { &proxy.view_age.unbounded() } else { &proxy.view_age };
         view_age.check().map_err(|rejection| Refusal { status: Status::unavailable(too_old), rejection })?;

@@ -4,7 +4,8 @@ use std::{cell::RefCell, rc::Rc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
+use octelium_api::fields::MEANS;
 use octelium_http::Response;
 use octelium_policy::BoundedMap;
 use octelium_portal::console::api::{Call as Asked, Failure, Need};
@@ -55,7 +56,9 @@ impl Calls<'_> {
             }
             Ok(admitted) => {
                 call.exchange().outcome.is_unrecorded = !call.is_audited() && !self.needs_record(asked);
-                call.unary(admitted, asked.metadata.clone(), &asked.message).await
+                let mut metadata = asked.metadata.clone();
+                metadata.insert(MEANS, HeaderValue::from_static("the console"));
+                call.unary(admitted, metadata, &asked.message).await
             }
             Err(refusal) => return Err(refuse(call, refusal, asked)),
         };
@@ -95,7 +98,7 @@ fn refuse(mut call: Call<'_>, refusal: Refusal, asked: &Asked) -> Failure {
             Failure::new(Code::PermissionDenied, format!("you may not call `{method}`, which this needs"))
         }
         respond::Code::Unauthenticated => Failure::new(Code::Unauthenticated, "your Session has ended; log in again"),
-        _ => Failure::new(Code::Unavailable, "this node can't decide calls now; see `octeliumctl cluster status`"),
+        _ => Failure::new(Code::Unavailable, "this node can't decide calls now; see `octeliumctl get nodes`"),
     };
     if call.is_audited() {
         call.note_denied(&asked.message);

@@ -81,9 +81,11 @@ impl Command {
 
     /// Whether it reads something that lags behind requests, such as access records or counters.
     pub fn observes(&self) -> bool {
-        self.calls_any("octeliumctl", &["logs", "top", "traffic", "stats", "status", "usage"])
-            || self.calls("octeliumctl", &["ratelimit", "get"])
-            || self.calls("octeliumctl", &["openapi", "exceptions"])
+        self.calls_any("octeliumctl", &["logs", "top", "traffic", "usage"])
+            || ["cache", "events", "nodes", "ratelimits"]
+                .into_iter()
+                .any(|noun| self.calls("octeliumctl", &["get", noun]))
+            || self.calls("octeliumctl", &["propose", "exceptions"])
             || self.calls("octelium-node", &["status"])
             || ["access.log", "/metrics"].iter().any(|source| self.text.contains(source))
     }

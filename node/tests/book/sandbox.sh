@@ -27,6 +27,9 @@ for device in null random urandom zero; do
     touch dev/$device
     mount --bind /dev/$device dev/$device
 done
+# Under another name, so that no page asks at the developer's terminal. A page that makes its own links it.
+touch dev/controlling-tty
+mount --bind /dev/tty dev/controlling-tty
 ln -s /proc/self/fd dev/fd
 ln -s fd/0 dev/stdin
 ln -s fd/1 dev/stdout

@@ -4,10 +4,10 @@
 import assert from "node:assert/strict";
 import http from "node:http";
 import { json } from "node:stream/consumers";
-import { test } from "node:test";
 
-import { audit, watch } from "./audit.mjs";
-import { PORTAL, addAuthenticator, fetchFromNode, launch, listen } from "./setup.mjs";
+import { audit } from "./audit.mjs";
+import { person, step } from "./person.mjs";
+import { fetchFromNode, launch, listen } from "./setup.mjs";
 
 const MARKUP = '<img src="/pixel.png"> ![pixel](/pixel.png) <b>bold</b>';
 const usage = { prompt_tokens: 700, completion_tokens: 150, total_tokens: 850 };
@@ -29,58 +29,6 @@ const server = http.createServer(async (request, response) => {
 const HOST = `127.0.0.1:${await listen(server)}`;
 
 const browser = await launch(true);
-const complaints = [];
-
-/** A person with a browser of their own, who has accepted this invitation. */
-async function person(invitation) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-  page.setDefaultTimeout(30_000);
-  // Chromium reports each page with an error status.
-  watch(page, complaints, /status of 4\d\d/);
-  page.on("request", (request) => request.url().includes("pixel") && complaints.push(`${request.url()} was loaded`));
-  await addAuthenticator(page);
-  const control = (name) => page.getByRole("button", { name, exact: true }).or(page.getByRole("link", { name, exact: true })).first();
-  const it = {
-    page,
-    open: (path) => page.goto(PORTAL + path),
-    click: (name) => control(name).click(),
-    sees: (text) => page.locator("main").getByText(text).filter({ visible: true }).first().waitFor(),
-    product: () => page.locator("#product").innerText(),
-    /** Fills in fields by their labels: `true` ticks a box, and an array chooses from a menu. */
-    async fill(fields) {
-      await page.waitForLoadState();
-      for (const [label, value] of Object.entries(fields)) {
-        const field = page.getByLabel(label, { exact: value !== true });
-        await field.waitFor({ state: "attached" });
-        if (!(await field.isVisible())) await page.locator("details", { has: field }).locator("summary").click();
-        await (value === true ? field.check() : Array.isArray(value) ? field.selectOption(value) : field.fill(value));
-      }
-    },
-    /** Goes from the Overview through a form, which must show its YAML. */
-    async task(name, fields, button, yaml) {
-      await it.open("/console");
-      await it.click(name);
-      await it.fill(fields);
-      await control(button).dblclick();
-      await page.locator(".note.good").waitFor();
-      await it.sees(yaml);
-    },
-    /** Its link would open another tab. */
-    openCall: async () => it.open(await page.locator("#turns small a").getAttribute("href")),
-    async chat(service, model, text) {
-      await it.open(`/playground?service=${service}`);
-      await it.fill({ "Model": [""], "Name of the model": model, "Message": text });
-      await it.click("Send");
-      await page.locator("#turns small").filter({ hasText: /[0-9a-f]{32}/ }).waitFor();
-    },
-  };
-  await page.goto(invitation, { waitUntil: "commit" });
-  await it.sees("Welcome, ");
-  await page.waitForLoadState();
-  await page.locator(":focus").press("Enter");
-  await control("Log out").waitFor();
-  return it;
-}
 
 /** Waits for a message that has all these texts. */
 async function message(...texts) {
@@ -88,12 +36,6 @@ async function message(...texts) {
     await new Promise((resolve) => server.once("request", (_, response) => response.once("close", resolve)));
   }
 }
-
-const step = (name, steps) =>
-  test(name, { timeout: 120_000 }, async () => {
-    await steps();
-    assert.deepEqual(complaints.splice(0), []);
-  });
 
 const provider = {
   "Provider": ["openai-compatible"],
@@ -103,7 +45,7 @@ const provider = {
   "Price of input": "1000",
   "Price of output": "1000",
 };
-const admin = await person(process.env.INPUT);
+const admin = await person(browser, process.env.INPUT);
 let [owner, viewer] = [];
 
 await step("the administrator adds a provider, sets a budget, chats and is warned", async () => {
@@ -158,7 +100,7 @@ await step("the editor points at a mistake, and then creates a team, to which co
   await admin.sees("Your change is in effect.");
   const invited = async (name, role) => {
     await admin.task("Invite a person", { "Name": name, "Role in a team": [`${role}/shop`] }, "Invite", "kind: User");
-    return person(await admin.product());
+    return person(browser, await admin.product());
   };
   [owner, viewer] = [await invited("olga", "owners"), await invited("vic", "viewers")];
 });

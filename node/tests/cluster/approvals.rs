@@ -47,7 +47,7 @@ fn refund(token: &str, body: &str) -> Call {
 /// The ID in a text that has an approval's link or command.
 #[track_caller]
 pub(crate) fn id_in(text: &str) -> String {
-    let rest = text.split_once("/approvals/").or(text.split_once("approval approve "));
+    let rest = text.split_once("/approvals/").or(text.split_once("octeliumctl approve "));
     let Some((_, rest)) = rest else { panic!("nobody is asked: {text}") };
     rest.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
@@ -221,7 +221,7 @@ async fn a_caller_is_told_what_to_do_if_nobody_can_be_asked_or_too_many_wait() {
     }
     let refused = shop.refund("20").await;
     assert!(
-        refused.short() == (429, "APPROVAL_LIMIT") && refused.text().contains("octeliumctl approval"),
+        refused.short() == (429, "APPROVAL_LIMIT") && refused.text().contains("octeliumctl get approvals"),
         "{refused:?}"
     );
     decide(&shop.ann, &ids[0], Decision::Reject, "").await.unwrap();

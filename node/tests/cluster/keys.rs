@@ -157,11 +157,11 @@ async fn mistakes_are_refused_with_what_to_do() {
     cluster.api.apply(&[person()]).await;
     let before = cluster.api.versions().await;
     for (line, expected) in [
-        ("create key ci --user ann", "a key needs an end: pass --expire-in"),
+        ("create key ci --user ann", "a key must expire: pass --expire-in"),
         ("create key ci --user ann --expire-in -1d", "is not a duration"),
         ("create key ci --user ann --expire-in 731d", "at most 730 days"),
         ("create key ci --user ann --expire-at 2020-01-01", "2020-01-01T00:00:00Z is not in the future"),
-        ("create key ci --user ann --expire-at March", "is not a time"),
+        ("create key ci --user ann --expire-at March", "is not a duration"),
         ("create key ci --user ann --expire-in 1d --overlap 1h", "--overlap"),
         ("create key ci --user nobody --expire-in 1d", "there is no User `nobody`"),
         ("create key ci --user ann --expire-in 1d --policy none", "there is no Policy `none`"),

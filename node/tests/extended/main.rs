@@ -6,6 +6,7 @@
 mod archive;
 mod audio;
 mod bucket;
+mod console;
 mod docker;
 mod examples;
 #[cfg(feature = "ext-proc")]

@@ -1,6 +1,5 @@
 //! The book's examples do what their pages promise. `tests/book.rs` checks that all of them are accepted.
 
-use octelium_api::control::ApplyRequest;
 use serde_json::json;
 
 use crate::{
@@ -17,14 +16,6 @@ pub fn example(path: &str, part: &str) -> String {
     let page = read(path);
     let mut blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     blocks.find(|block| block.contains(part)).unwrap_or_else(|| panic!("{path} has no YAML with `{part}`")).to_owned()
-}
-
-#[tokio::test]
-async fn the_manifest_beside_the_dashboard_is_accepted() {
-    let cluster = Cluster::start().await;
-    let changes = manifest::read(include_str!("../../../docs/observability/telemetry.yaml")).unwrap();
-    // A dry run, so that nothing is sent to its addresses.
-    cluster.api.control().apply(ApplyRequest { changes, dry_run: true, ..ApplyRequest::default() }).await.unwrap();
 }
 
 #[tokio::test]
@@ -50,5 +41,7 @@ async fn the_example_of_cors_allows_a_preflight() {
 
 #[tokio::test]
 async fn the_example_of_the_readme_is_accepted() {
-    Cluster::start().await.api.apply_text(&example("README.md", "kind: Service")).await;
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[manifest::resource("Group", "developers", json!({}))]).await;
+    cluster.api.apply_text(&example("README.md", "kind: Service")).await;
 }

@@ -15,22 +15,31 @@ use crate::support::{
 /// The surface of the releases up to 0.4.0, one a line. `UPDATE=1` writes it: for a release alone, and never to make a change pass.
 const RELEASED: &str = "tests/it/promises.txt";
 
-/// Commands, flags and variables that `--help` shows, of a program and all its commands.
-async fn commands(program: &Path, words: &mut Vec<String>, found: &mut BTreeSet<String>) {
+fn is_update() -> bool {
+    std::env::var_os("UPDATE").is_some()
+}
+
+/// Commands, flags and variables that `--help` shows, of a program and its released commands. An update adds the listed ones.
+async fn commands(program: &Path, words: &mut Vec<String>, released: &str, found: &mut BTreeSet<String>) {
     let mut help = Command::new(program);
     help.args(&*words).arg("--help").env_clear().kill_on_drop(true);
     let output = soon("the help", help.output()).await.unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     let name = program.file_name().unwrap().to_str().unwrap();
     let command = [&[name.to_owned()], &words[..]].concat().join(" ");
-    let (mut heading, mut below) = ("", Vec::new());
+    let (mut heading, mut below) = ("", BTreeSet::new());
+    assert!(output.status.success(), "gone: {command}");
+    let earlier = released.lines().filter_map(|line| line.strip_prefix(command.as_str())?.strip_prefix(' '));
+    below.extend(earlier.filter(|rest| !rest.starts_with(['-', '$']) && !rest.contains(' ')).map(str::to_owned));
     for line in text.lines() {
         let word = line.trim_start();
+        let is_task = command == "octeliumctl" && !matches!(heading, "Global options" | "Exit codes");
+        let lists_commands = is_update() && (is_task || matches!(heading, "Commands" | "Nouns"));
         match line.strip_suffix(':') {
             Some(title) if !line.starts_with(' ') => heading = title,
             // Two spaces stand before a command; more, before the rest of its description.
-            _ if heading == "Commands" && line.starts_with("  ") && !line.starts_with("   ") => {
-                below.extend(word.split(' ').next().map(str::to_owned));
+            _ if lists_commands && line.starts_with("  ") && !line.starts_with("   ") => {
+                below.extend(word.split("  ").next().unwrap().split(", ").map(str::to_owned));
             }
             _ => {}
         }
@@ -48,7 +57,7 @@ async fn commands(program: &Path, words: &mut Vec<String>, found: &mut BTreeSet<
     found.insert(command);
     for next in below.into_iter().filter(|next| next != "help") {
         words.push(next);
-        Box::pin(commands(program, words, found)).await;
+        Box::pin(commands(program, words, released, found)).await;
         words.pop();
     }
 }
@@ -74,16 +83,17 @@ async fn metrics(found: &mut BTreeSet<String>) {
 async fn what_a_release_offered_is_there() {
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
     let Some(octelium) = client_program("octelium") else { return };
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
+    let released = fs::read_to_string(&path).unwrap();
     let mut found = BTreeSet::new();
     for program in [Path::new(env!("CARGO_BIN_EXE_octelium-node")), &octeliumctl, &octelium] {
-        commands(program, &mut Vec::new(), &mut found).await;
+        commands(program, &mut Vec::new(), &released, &mut found).await;
     }
     metrics(&mut found).await;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
-    if std::env::var_os("UPDATE").is_some() {
+    if is_update() {
         return fs::write(path, found.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
     }
-    let released = fs::read_to_string(path).unwrap();
-    let gone: Vec<_> = released.lines().filter(|line| !found.contains(*line)).collect();
+    // A lone `-` is no flag, but the bullet of a list in the help.
+    let gone: Vec<_> = released.lines().filter(|line| !line.ends_with(" -") && !found.contains(*line)).collect();
     assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
 }

@@ -454,6 +454,18 @@ async def log_ins(node: Node, root: OcteliumClient) -> None:
     step("a deleted User doesn't log in")
 
 
+async def short_form(node: Node, root: OcteliumClient) -> None:
+    """The Service `short` has an `upstream`, and a route `/admin` for nobody. The SDK knows neither field."""
+    stored = await root.core_v1.get_service(meta.GetOptions(name="short"))
+    stored.spec.authorization = core.ServiceSpecAuthorization(policies=["allow-all"])
+    expect("short: changed", attached(await root.core_v1.update_service(stored)), True)
+    for lossy in [core.Service().from_dict(stored.to_dict()), service("short", node.upstream)]:
+        await expect_status("short fields are dropped", Status.FAILED_PRECONDITION, root.core_v1.update_service(lossy))
+    await expect_answer(root, f"https://short.{node.domain}/", 200)
+    await expect_answer(root, f"https://short.{node.domain}/admin", 403)
+    step("an update keeps the short fields, or is refused")
+
+
 async def flow(node: Node) -> None:
     async with by_token(node, node.root_token) as root:
         step("auth_token: root logged in")
@@ -463,6 +475,7 @@ async def flow(node: Node) -> None:
         async with client(node, type="access_token", access_token=shown.access_token.access_token) as nobody:
             for kind in kinds(node):
                 await resources(kind, root, nobody)
+        await short_form(node, root)
         await log_ins(node, root)
         await root.core_v1.delete_user(meta.DeleteOptions(name="nobody"))
         denied = root.core_v1.delete_namespace(meta.DeleteOptions(name="octelium"))

@@ -151,10 +151,13 @@ async fn certificates_follow_the_services_and_octeliumctl_shows_them() {
     for name in [DOMAIN, &full("wiki"), WIKI] {
         until_shown(cluster.https, name, &pebble.root()).await;
     }
+    row(&cluster.api, &full("octelium-api"), is(State::Valid)).await;
     let table = shell.run(&["get", "certificate"]).await.ok();
     let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().take(3).collect()).collect();
+    let api_host = full("octelium-api");
     let expected = [
         ["NAME", "STATE", "ISSUER"],
+        [&api_host, "VALID", "Pebble"],
         [DOMAIN, "VALID", "Pebble"],
         ["own.other.test", "VALID", "rcgen"],
         [&full("wiki"), "VALID", "Pebble"],
@@ -177,7 +180,7 @@ async fn certificates_follow_the_services_and_octeliumctl_shows_them() {
     assert_eq!(shown(cluster.https, WIKI, &pebble.root()).await, None);
     let source = row(&cluster.api, WIKI, is(State::Unused)).await.source;
     cluster.api.apply(&[protected("wiki", &[WIKI])]).await;
-    assert_eq!((shown(cluster.https, WIKI, &pebble.root()).await, pebble.orders()), (before.clone(), 3));
+    assert_eq!((shown(cluster.https, WIKI, &pebble.root()).await, pebble.orders()), (before.clone(), 4));
 
     cluster.api.core().delete_secret(deletion(source.trim_start_matches("Secret "))).await.unwrap();
     until("a new certificate", async || {

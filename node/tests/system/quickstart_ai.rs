@@ -31,7 +31,7 @@ async fn without_a_key_the_printed_lines_work_as_pasted() {
     for expected in [
         "x-octelium-cost: 0.000021",
         "you said: hello, gateway",
-        "no changes",
+        "budget daily-budget would be updated",
         "demo_add",
         "hello from the demo upstream",
     ] {

@@ -24,7 +24,8 @@ async fn the_official_python_sdk_works_unchanged() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let may = json!({ "policies": ["octelium-api-full-access", "allow-all"] });
     let spec = json!({ "type": "AUTH_TOKEN", "user": "root", "authorization": may });
-    cluster.api.apply(&[resource("Credential", "sdk", spec)]).await;
+    let short = json!({ "upstream": upstream.url(), "routes": [{ "path": "/admin", "allow": {} }] });
+    cluster.api.apply(&[resource("Credential", "sdk", spec), resource("Service", "short", short)]).await;
     let token = match cluster.api.generate("sdk").await {
         credential_token::Type::AuthenticationToken(token) => token.authentication_token,
         other => panic!("{other:?}"),

@@ -191,7 +191,9 @@ fn absence_of(ty: &Ty, name: &str) -> Option<Absence> {
             let is_upstream = message.full_name() == "octelium.api.main.core.v1.RequestContext.Upstream";
             optional && !is_upstream && !matches!(name, "metadata" | "spec" | "status")
         }
-        Ty::Node(CtxNode::Ctx) if matches!(name, "session" | "user" | "groups") => return Some(Absence::Anonymous),
+        Ty::Node(CtxNode::Ctx) if matches!(name, "session" | "user" | "groups" | "teams") => {
+            return Some(Absence::Anonymous);
+        }
         Ty::Node(CtxNode::Ctx) => matches!(name, "device" | "upstream"),
         Ty::Node(node) => match schema::child(*node, name) {
             Some(Child::Absent(_)) => true,

@@ -3,11 +3,15 @@
 //! Scalars, lists, maps and free-form objects are always present, unset ones with their default. Messages and oneof members are
 //! present only if set. Integers are `int`, enums their name, bytes base64, timestamps RFC 3339.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use chrono::DateTime;
-use octelium_api::{Object, descriptor};
+use octelium_api::{
+    Object,
+    core::{Service, service::Spec},
+    descriptor, long_form,
+};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, ReflectMessage, prost::Name};
 use prost_types::value::Kind as StructKind;
 use serde_json::{Number, Value as Json};
@@ -15,8 +19,16 @@ use serde_json::{Number, Value as Json};
 use super::{Map, Value, View, time};
 
 impl Value {
-    /// A whole resource, with `apiVersion` and `kind`.
+    /// A whole resource, with `apiVersion` and `kind`. A Service also has the fields that its short ones stand for, or the
+    /// short form would evade a rule about `isPublic`, the upstream or `authorization`.
     pub fn from_object(object: &Object) -> Self {
+        if let Object::Service(service @ Service { spec: Some(written), .. }) = object
+            && let Cow::Owned(long) = long_form::written_out(written)
+        {
+            let Spec { upstream, allow, routes, .. } = written;
+            let spec = Spec { upstream: upstream.clone(), allow: allow.clone(), routes: routes.clone(), ..long };
+            return Self::from_message(&Object::from(Service { spec: Some(spec), ..service.clone() }).dynamic());
+        }
         Self::from_message(&object.dynamic())
     }
 

@@ -136,6 +136,7 @@ impl World {
             device: of(&self.device),
             service: of(&self.service),
             namespace: of(&self.namespace),
+            teams: None,
             claims: None,
             upstream: None,
             api: None,

@@ -115,7 +115,7 @@ impl Unpriced {
             let model = target.base_model.as_deref().map_or_else(|| target.model_for(&route.name), Into::into);
             let base_model = target.base_model.clone();
             describe(&target.site, &model, base_model.as_deref(), &Prices::default()).price.is_none().then(|| {
-                let others = if target.known.is_some() { " or a `baseModel`, or run `octeliumctl price load`" } else { "" };
+                let others = if target.known.is_some() { " or a `baseModel`, or run `octeliumctl update prices`" } else { "" };
                 let message = format!(
                     "no price is known for `{model}` at `{}`, and the budget `{}` needs one; give the target a `price`{others}",
                     target.config.name, money.budget.plugin

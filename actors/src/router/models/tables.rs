@@ -90,7 +90,7 @@ impl Opened {
 pub struct Prices {
     /// That of `prices.fromConfig`.
     pub config: Option<Arc<Opened>>,
-    /// That of `octeliumctl price load`.
+    /// That of `octeliumctl update prices`.
     pub loaded: Option<Arc<Opened>>,
     /// For a team with lent Secrets. The router sets them once it has compiled the cluster's Services.
     pub(in crate::router) cluster_targets: OnceLock<Arc<ClusterTargets>>,

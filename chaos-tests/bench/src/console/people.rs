@@ -4,8 +4,13 @@ use std::{path::Path, time::SystemTime};
 
 use anyhow::Result;
 use jiff::Timestamp;
+use octelium_api::{
+    Kind,
+    budget::{Holders, ledger_uid},
+    name,
+};
 use octelium_consensus::{
-    Accounting, Command, Level, Options, Replica,
+    Accounting, Command, Level, Options, Replica, State,
     state::{
         budgets::{BudgetRequest, Name, REPORTS_MAX, Report, Unit, account_id},
         usage::{BATCH_ROWS_MAX, Labels, Row, Sums, UsageBatch, month_of},
@@ -70,7 +75,7 @@ pub fn create(node: &Node, file: &Path, people: u32) -> Result<()> {
 /// Fills the tables of usage and the Budgets. Returns the last month, like `2026-11`.
 pub async fn spend(data: &Path, people: u32) -> Result<String> {
     let replica = Replica::open(Options::new(data.join("raft"))).await?;
-    replica.require(Level::LEDGER).await?;
+    replica.require(Level::MEMBERS).await?;
     let (today, mut sequence) = (u32::try_from(now()?.as_second() / DAY_SECONDS)?, 0);
     // Days that the tables would have dropped by now are sent as sums, which leaves about as many rows.
     for day in *month_of(today - 365).start()..=today {
@@ -89,7 +94,7 @@ pub async fn spend(data: &Path, people: u32) -> Result<String> {
                 .await?;
         }
     }
-    let reports = (0..people).map(report).collect::<Result<Vec<_>>>()?;
+    let reports = (0..people).map(|person| report(&replica.state(), person)).collect::<Result<Vec<_>>>()?;
     for (sequence, some) in (1..).zip(reports.chunks(REPORTS_MAX)) {
         let request = BudgetRequest { sender: 2, sequence, reports: some.to_vec(), ..BudgetRequest::default() };
         replica.account(Accounting::Budgets(request)).await?;
@@ -118,9 +123,12 @@ fn row(day: u32, person: u32, model: u32, requests: u64) -> Row {
 }
 
 /// What a node would report of a person's Budget. They are from 99 % down to 1 % full.
-fn report(person: u32) -> Result<Report> {
+fn report(state: &State, person: u32) -> Result<Report> {
     let (name, now, window) = (user(person), now()?, 32 * DAY_SECONDS.unsigned_abs() * 1_000_000_000);
-    let (shared_as, key) = (format!("budget/{name}"), format!("total:{name}"));
+    let uid = |kind, name: &str| state.by_name(kind, name).map_or("", |stored| ledger_uid(&stored.object));
+    let team = name::suffix(&name).map_or("", |team| uid(Kind::Namespace, team));
+    let holders = Holders { team, subject: uid(Kind::User, &name), user: "" };
+    let (shared_as, key) = (format!("budget/{name}"), holders.key(&format!("total:{name}")));
     let first_day = jiff::tz::TimeZone::UTC.to_datetime(now).date().first_of_month();
     let id = account_id(Unit::MicroDollars, window, Some(first_day), ["", &shared_as, "UTC", &key]).to_vec();
     let (unit, period) = (Unit::MicroDollars.into(), now.strftime("%Y-%m").to_string());

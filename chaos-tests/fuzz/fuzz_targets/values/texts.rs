@@ -5,7 +5,10 @@ mod list;
 
 use std::sync::LazyLock;
 
-use octelium_api::amount;
+use octelium_api::{
+    Kind, amount,
+    manifest::assignment::{self, Assignment},
+};
 use octelium_policy::{Budget, Context, Expression, Pattern, PatternError, Value};
 
 /// Rego's builtins that read texts. Each of these is true, undefined or an error for any `a` and `b`.
@@ -32,6 +35,16 @@ pub fn amount(text: &str) {
     }
     if let Some(size) = amount::bytes(text) {
         assert!(number.is_none_or(|number| number == size as f64) && amount::count(&size.to_string()) == Some(size));
+    }
+}
+
+/// What `set` and `unset` accept yields a resource that a node can read, and never gives it a name.
+pub fn assignment(first: &str, second: &str) {
+    let kind = Kind::Service;
+    let parse = |text| Assignment::parse(kind, text).or_else(|_| Assignment::unset(kind, text)).ok();
+    let assignments: Vec<_> = [first, second].into_iter().filter_map(parse).collect();
+    if let Ok(changed) = assignment::apply(kind, &[], &assignments) {
+        assert!(kind.decode_strictly(&changed).is_ok_and(|service| service.name().is_empty()));
     }
 }
 

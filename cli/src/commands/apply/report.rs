@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 use octelium_api::{
     Kind, Object,
-    control::{ApplyResponse, result::Operation},
+    control::{ApplyResponse, Removal, result::Operation},
     manifest::Document,
 };
 use serde_json::{Value, json};
@@ -52,6 +52,7 @@ struct Line {
     operation: Operation,
     before: Option<Object>,
     after: Option<Object>,
+    removals: Vec<Removal>,
 }
 
 impl Report {
@@ -74,7 +75,7 @@ impl Report {
             if !result.name.is_empty() {
                 target.name = result.name;
             }
-            Ok(Line { target, operation, before, after })
+            Ok(Line { target, operation, before, after, removals: result.removals })
         };
         let lines = targets.into_iter().zip(answer.results).map(line).collect::<Result<_, _>>()?;
         Ok(Self { dry_run, index: answer.index, lines })
@@ -137,6 +138,9 @@ impl Report {
                 if let Some(object) = object {
                     value[name] = output::object(object);
                 }
+            }
+            if !line.removals.is_empty() {
+                value["removals"] = line.removals.iter().map(octelium_api::manifest::message_to_json).collect();
             }
             value
         };
@@ -224,7 +228,7 @@ mod tests {
             operation: operation.into(),
             before,
             after,
-            warnings: Vec::new(),
+            ..Default::default()
         };
         let results = vec![
             result("User", "ann", Operation::Updated, user("a@x.io").encode(), user("b@x.io").encode()),

@@ -109,6 +109,11 @@ impl Selection {
         Ok(Manifests { documents, tests, ..Manifests::default() })
     }
 
+    /// Whether some manifests come from stdin.
+    pub fn reads_stdin(&self) -> bool {
+        self.filename.iter().chain(&self.paths).any(|path| path.as_os_str() == "-")
+    }
+
     /// Whether manifests of this kind are used.
     pub fn takes(&self, kind: Kind) -> bool {
         let included =

@@ -14,17 +14,12 @@ use crate::{
     targets::Namespace,
 };
 
-const EXAMPLES: &str = "\
-It prints `yes`, `no`, or `sometimes` if that depends on the resource's name or content. Only `yes` exits with 0.
-
-Examples:
-  octeliumctl auth can-i create service orders.payments
-  octeliumctl auth can-i list secrets
-  octeliumctl auth can-i delete key ci.payments --as ann";
+const ANSWERS: &str = "\
+It prints `yes`, `no`, or `sometimes` if that depends on the resource's name or content. Only `yes` exits with 0.";
 
 /// The question.
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = ANSWERS)]
 pub struct Arguments {
     /// What to do
     #[arg(value_parser = ["get", "list", "create", "update", "delete"])]

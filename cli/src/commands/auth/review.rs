@@ -22,20 +22,10 @@ use crate::{
 };
 
 const WHO_CAN: &str = "\
-ACCESS is `always`, or `if` with what else must be true. THROUGH names the key, Device or Group that it takes.
-
-Examples:
-  octeliumctl auth who-can call ai
-  octeliumctl auth who-can administer";
+ACCESS is `always`, or `if` with what else must be true. THROUGH names the key, Device or Group that it takes.";
 
 const REVIEW: &str = "\
-The table shortens long cells. `-o wide` has them whole, with log-ins and keys. CSV and JSON also name every Service.
-
-Examples:
-  octeliumctl auth review --unused 90d
-  octeliumctl auth review -o csv > review.csv
-  octeliumctl auth review --user ann
-  octeliumctl auth review --team payments";
+The table shortens long cells. `-o wide` has them whole, with log-ins and keys. CSV and JSON also name every Service.";
 
 /// The width that a review's table tries to keep, and the least that is left of a cell.
 const WIDTH: usize = 140;

@@ -1,4 +1,4 @@
-//! What `cluster status` says of scheduled backups and archived records.
+//! What `get nodes` says of scheduled backups and archived records.
 
 use std::time::Duration;
 

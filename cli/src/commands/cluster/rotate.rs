@@ -1,4 +1,4 @@
-//! `cluster rotate`: starts a rotation of keys, and follows it. The cluster finishes it with or without this command.
+//! `rotate cluster`: starts a rotation of keys, and follows it. The cluster finishes it with or without this command.
 
 mod report;
 mod trust;
@@ -38,8 +38,8 @@ const ROOT_TOKEN: &str = "root.token";
 const NOT_OURS: &str = "somebody else has started such a rotation, and has root's new token; unless you trust them, let it end, \
     log in with `octelium-node rescue`, and run this command again";
 const LOG_IN_AGAIN: &str = "your Session will end too; if this command stops early, give root's new token to `octeliumctl login --auth-token -`";
-const GOES_ON: &str = "the rotation goes on, and `octeliumctl cluster rotate --status` shows it";
-const MAY_HAVE_STARTED: &str = "the rotation may have started: `octeliumctl cluster rotate --status` shows it; if it hasn't, run the command again";
+const GOES_ON: &str = "the rotation goes on, and `octeliumctl rotate cluster --status` shows it";
+const MAY_HAVE_STARTED: &str = "the rotation may have started: `octeliumctl rotate cluster --status` shows it; if it hasn't, run the command again";
 const ELSEWHERE: &str = "if the node stays away, pass the --address of another";
 
 /// Which keys, and how.

@@ -21,9 +21,9 @@ use super::{named, sentence};
 use crate::{
     UsageError, names,
     output::{self, Format, plain},
+    period,
     rpc::perhaps_done,
     session::Cluster,
-    time::parse_span,
 };
 
 /// The Credential to create, or to give a new token.
@@ -42,7 +42,7 @@ pub struct Arguments {
     #[arg(long, value_enum)]
     session_type: Option<SessionType>,
     /// Expire after this time, such as 15minutes, 2hours, 30days, 1week or 3months
-    #[arg(long, value_parser = parse_span, value_name = "SPAN")]
+    #[arg(long, value_parser = period::expiry, value_name = "SPAN")]
     expire_in: Option<Duration>,
     /// Allow only one login
     #[arg(long)]

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The server takes no more, in bytes.
-const VALUE_BYTES_MAX: u64 = 512 << 10;
+pub const VALUE_BYTES_MAX: u64 = 512 << 10;
 
 /// Nodes present the certificates in Secrets with this prefix to callers.
 const CALLERS_PREFIX: &str = "crt-ns-";

@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use octelium_api::core::{Group, User, group, user};
 
 use super::{named, tell};
-use crate::{output::Format, rpc::perhaps_done, session::Cluster};
+use crate::{UsageError, output::Format, rpc::perhaps_done, session::Cluster};
 
 /// The User to create.
 #[derive(Debug, clap::Args)]
@@ -52,6 +52,12 @@ pub struct GroupArguments {
 /// # Errors
 /// If the server refuses.
 pub async fn user(cluster: &mut Cluster, arguments: &UserArguments) -> anyhow::Result<()> {
+    if arguments.name.contains('@') {
+        return Err(UsageError(
+            "a User's name can't be an address: run `octeliumctl create user NAME --email ADDRESS`".into(),
+        )
+        .into());
+    }
     let r#type = match arguments.r#type {
         Type::Human => user::spec::Type::Human,
         Type::Workload => user::spec::Type::Workload,

@@ -1,4 +1,4 @@
-//! `get certificate`: the certificates for callers. They aren't resources: they come from files, Secrets and ACME.
+//! `get certificates`: the certificates for callers. They aren't resources: they come from files, Secrets and ACME.
 
 use std::time::SystemTime;
 
@@ -8,45 +8,39 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
-use super::{Arguments, form::Out};
 use crate::{
-    UsageError,
     exit::{self, Exit},
-    output,
+    listing::{Listing, Row, Verb, View},
     session::Cluster,
-    table, time,
+    time,
 };
-
-/// What the command line may call them.
-pub const WORDS: [&str; 4] = ["certificate", "certificates", "cert", "certs"];
 
 const COLUMNS: [&str; 7] = ["Name", "State", "Issuer", "Expires In", "Source", "Retry In", "Last Error"];
 
-/// Prints the certificates that cover `hosts`, or all.
+/// Which certificates.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Only those that cover these hosts
+    #[arg(value_name = "HOST")]
+    hosts: Vec<String>,
+    #[command(flatten)]
+    view: View,
+}
+
+/// Prints them.
 ///
 /// # Errors
-/// If a flag doesn't apply, no certificate covers one of the hosts, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, hosts: &[String]) -> anyhow::Result<()> {
-    let Arguments { words, page, items_per_page, order_reverse, user, selector, watch, .. } = arguments;
-    let is_filtered = words.namespace.name.is_some() || user.is_some() || selector.is_some();
-    if is_filtered || page.is_some() || *items_per_page > 0 || *order_reverse || *watch {
-        return Err(UsageError("certificates take only host names, --out and --no-headers".into()).into());
-    }
+/// If no certificate covers one of the hosts, or the server refuses.
+pub async fn run(cluster: &mut Cluster, Arguments { hosts, view }: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let listed = cluster.control(async |control| control.list_certificates(ListCertificatesRequest {}).await).await?;
     let mut all = listed.certificates;
     if let Some(host) = hosts.iter().find(|host| !all.iter().any(|one| covers(one, host))) {
         return Err(exit::Error::new(Exit::NotFound, format!("no certificate covers `{host}`")).into());
     }
     all.retain(|one| hosts.is_empty() || hosts.iter().any(|host| covers(one, host)));
-    let document = || json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
-    Ok(output::result(&match &arguments.out {
-        Some(Out::Document(format)) => output::document(&document(), *format)?,
-        Some(Out::Path(template)) => output::any(&template.render(&document())).into_owned(),
-        Some(Out::Name) => all.iter().map(|one| format!("{}\n", output::plain(&one.name))).collect(),
-        None | Some(Out::Wide) if arguments.no_headers => table::Layout::default().lines(&rows(&all)).concat(),
-        None | Some(Out::Wide) if all.is_empty() => "all certificates come from the cluster's own CA\n".to_owned(),
-        None | Some(Out::Wide) => table::text(&COLUMNS, rows(&all)),
-    })?)
+    let document = json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
+    let empty = "all certificates come from the cluster's own CA\n";
+    view.print(verb, Listing { columns: &COLUMNS, rows: rows(&all), document, empty })
 }
 
 fn covers(Certificate { name, .. }: &Certificate, host: &str) -> bool {
@@ -54,9 +48,9 @@ fn covers(Certificate { name, .. }: &Certificate, host: &str) -> bool {
     name.eq_ignore_ascii_case(host) || wildcard.is_some_and(|wildcard| name.eq_ignore_ascii_case(&wildcard))
 }
 
-fn rows(all: &[Certificate]) -> Vec<Vec<String>> {
+fn rows(all: &[Certificate]) -> Vec<Row> {
     let now = SystemTime::now();
-    let row = |one: &Certificate| {
+    let cells = |one: &Certificate| {
         vec![
             one.name.clone(),
             one.state().as_str_name().to_owned(),
@@ -67,5 +61,5 @@ fn rows(all: &[Certificate]) -> Vec<Vec<String>> {
             one.last_error.clone(),
         ]
     };
-    all.iter().map(row).collect()
+    all.iter().map(|one| Row::new(&one.name, cells(one))).collect()
 }

@@ -2,58 +2,17 @@
 
 use std::time::SystemTime;
 
-use clap_complete::CompletionCandidate;
-use octelium_api::{API_VERSION, Kind, Object, suggest::did_you_mean};
+use octelium_api::{API_VERSION, Kind, Object};
 use serde_json::{Value, json};
 
 use crate::{
     budgets,
     columns::{self, Site},
-    jsonpath::Template,
     kinds::Page,
+    listing::Out,
     output::{self, Format, plain},
     table,
 };
-
-/// The value of `-o`.
-#[derive(Debug, Clone)]
-pub enum Out {
-    /// One document.
-    Document(Format),
-    /// Names, one on a line.
-    Name,
-    /// A table with more columns.
-    Wide,
-    /// What an expression finds in the JSON document.
-    Path(Template),
-}
-
-const FORMS: [&str; 5] = ["name", "wide", "json", "yaml", "jsonpath=EXPRESSION"];
-
-/// Parses the value of `-o`.
-///
-/// # Errors
-/// If there is no such format or the expression is invalid.
-pub fn parse(text: &str) -> Result<Out, String> {
-    if let Some(expression) = text.strip_prefix("jsonpath=") {
-        return Template::parse(expression).map(Out::Path);
-    }
-    match text {
-        "json" => Ok(Out::Document(Format::Json)),
-        "yaml" | "yml" => Ok(Out::Document(Format::Yaml)),
-        "name" => Ok(Out::Name),
-        "wide" => Ok(Out::Wide),
-        "jsonpath" => Err("expected jsonpath=EXPRESSION, for example jsonpath={.items[*].metadata.name}".to_owned()),
-        other => {
-            Err(format!("expected one of {}{}", FORMS.join(", "), did_you_mean(other, FORMS[..4].iter().copied())))
-        }
-    }
-}
-
-/// The formats, for shell completion.
-pub fn candidates() -> Vec<CompletionCandidate> {
-    ["name", "wide", "json", "yaml", "jsonpath="].into_iter().map(CompletionCandidate::new).collect()
-}
 
 /// How resources are printed.
 pub struct Form<'a> {
@@ -167,6 +126,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::listing::parse;
 
     fn user(name: &str) -> Object {
         let labels = [("team".to_owned(), "red".to_owned())].into();

@@ -1,51 +1,86 @@
-//! `get members`: the people of a team. They aren't resources: most come from Groups.
+//! `get members`: the people of a team or a Group, including those from identity providers.
 
 use octelium_api::{
+    Kind,
     control::{ListTeamMembersRequest, Membership},
     manifest,
 };
 use serde_json::{Value, json};
 
-use super::{Arguments, form::Out};
-use crate::{UsageError, output, session::Cluster, table};
+use crate::{
+    UsageError,
+    exit::{self, Exit},
+    listing::{Listing, Row, Verb, View},
+    session::Cluster,
+};
 
-/// What the command line may call them.
-pub const WORDS: [&str; 2] = ["members", "member"];
+const TEAM_COLUMNS: [&str; 4] = ["Name", "Roles", "Through Groups", "State"];
+const GROUP_COLUMNS: [&str; 3] = ["Name", "Source", "State"];
 
-const COLUMNS: [&str; 4] = ["Name", "Roles", "Through Groups", "State"];
+/// Whose members.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// The name of a team, or else of a Group
+    name: Option<String>,
+    /// List the members of this Group
+    #[arg(long)]
+    group: Option<String>,
+    /// List the members of this team
+    #[arg(long, alias = "namespace", short_alias = 'n')]
+    team: Option<String>,
+    #[command(flatten)]
+    view: View,
+}
 
-/// Prints the members of the one team that `names` or `--namespace` has.
+/// Prints the members.
 ///
 /// # Errors
-/// If a flag doesn't apply, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, names: &[String]) -> anyhow::Result<()> {
-    let Arguments { words, page, items_per_page, order_reverse, user, selector, watch, .. } = arguments;
-    if user.is_some() || selector.is_some() || page.is_some() || *items_per_page > 0 || *order_reverse || *watch {
-        return Err(UsageError("members take only a team, --out and --no-headers".into()).into());
-    }
-    let (([team], None) | ([], Some(team))) = (names, &words.namespace.name) else {
-        return Err(UsageError("name one team, as in `get members payments`".into()).into());
+/// If the server refuses.
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    let (kind, all) = match (&arguments.name, &arguments.team, &arguments.group) {
+        (None, None, Some(group)) => (Kind::Group, list(cluster, "", group).await?),
+        (None, Some(team), None) => (Kind::Namespace, list(cluster, team, "").await?),
+        (Some(name), None, None) => match list(cluster, name, "").await {
+            Err(error) if exit::of(&error) == Exit::NotFound => {
+                (Kind::Group, list(cluster, "", name).await.map_err(|_| error)?)
+            }
+            members => (Kind::Namespace, members?),
+        },
+        _ => return Err(UsageError("name one team or Group, with --team or --group".into()).into()),
     };
+    let document = json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
+    let rows = |cells: fn(&Membership) -> Vec<String>| all.iter().map(|one| Row::new(&one.user, cells(one))).collect();
+    let listing = match kind {
+        Kind::Group => {
+            Listing { columns: &GROUP_COLUMNS, rows: rows(in_group), document, empty: "The Group has no members\n" }
+        }
+        _ => Listing { columns: &TEAM_COLUMNS, rows: rows(in_team), document, empty: "The team has no members\n" },
+    };
+    arguments.view.print(verb, listing)
+}
+
+fn in_team(member: &Membership) -> Vec<String> {
+    vec![member.user.clone(), member.roles.join(","), member.groups.join(","), member.standing.clone()]
+}
+
+fn in_group(member: &Membership) -> Vec<String> {
+    let sources = member.is_direct.then_some("direct").into_iter().chain(member.is_from_provider.then_some("provider"));
+    vec![member.user.clone(), sources.collect::<Vec<_>>().join(","), member.standing.clone()]
+}
+
+/// All members of the team or of the Group. The other name is empty.
+///
+/// # Errors
+/// If the server refuses.
+pub async fn list(cluster: &mut Cluster, team: &str, group: &str) -> anyhow::Result<Vec<Membership>> {
     let mut all: Vec<Membership> = Vec::new();
     loop {
         let after = all.last().map(|last| last.user.clone()).unwrap_or_default();
-        let request = ListTeamMembersRequest { team: team.clone(), after, limit: 0 };
+        let request = ListTeamMembersRequest { team: team.to_owned(), group: group.to_owned(), after, limit: 0 };
         let listed = cluster.control(async |control| control.list_team_members(request.clone()).await).await?;
         if listed.members.is_empty() {
-            break;
+            return Ok(all);
         }
         all.extend(listed.members);
     }
-    let document = || json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
-    let row =
-        |one: &Membership| vec![one.user.clone(), one.roles.join(","), one.groups.join(","), one.standing.clone()];
-    let rows: Vec<_> = all.iter().map(row).collect();
-    Ok(output::result(&match &arguments.out {
-        Some(Out::Document(format)) => output::document(&document(), *format)?,
-        Some(Out::Path(template)) => output::any(&template.render(&document())).into_owned(),
-        Some(Out::Name) => all.iter().map(|one| format!("{}\n", output::plain(&one.user))).collect(),
-        None | Some(Out::Wide) if arguments.no_headers => table::Layout::default().lines(&rows).concat(),
-        None | Some(Out::Wide) if all.is_empty() => "The team has no members\n".to_owned(),
-        None | Some(Out::Wide) => table::text(&COLUMNS, rows),
-    })?)
 }

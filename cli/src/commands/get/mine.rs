@@ -7,8 +7,8 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
-use super::{Arguments, form::Out, order};
-use crate::{UsageError, columns::Site, output, pages, session::Cluster, table, targets::Targets};
+use super::{Arguments, order};
+use crate::{UsageError, columns::Site, listing::Out, output, pages, session::Cluster, table, targets::Targets};
 
 const COLUMNS: [&str; 5] = ["Name", "Mode", "Access", "URL", "Description"];
 

@@ -8,14 +8,11 @@ use std::{
 use octelium_api::{Kind, Object, control::WaitForChangeRequest};
 use serde_json::json;
 
-use super::{
-    Arguments,
-    form::{Form, Out},
-    list,
-};
+use super::{Arguments, form::Form, list};
 use crate::{
     columns,
     exit::{self, Exit},
+    listing::Out,
     names,
     output::{self, Colour, Format, paint, plain},
     session::Cluster,

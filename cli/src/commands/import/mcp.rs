@@ -35,7 +35,7 @@ pub(super) fn import(path: &Path, service: &str, bridge: &Url) -> Result<Importe
     for server in &servers {
         // Each is checked alone, so that an odd one doesn't cost the others.
         let check =
-            |config: Value| manifest(String::new(), service, &[], spec(&[(server, config.clone())])).map(|_| config);
+            |config: Value| manifest(String::new(), service, &spec(&[(server, config.clone())])).map(|_| config);
         match importer.configuration(server, bridge).and_then(check) {
             Ok(config) => carried.push((server, config)),
             Err(error) => importer.warnings.push(format!("{}: left out; {error:#}", server.path)),

@@ -36,7 +36,7 @@ pub struct Checks {
     /// Refuse null and empty values that the document doesn't allow. Default: a new Service takes them as absent
     #[arg(long)]
     strict: bool,
-    /// Only record the requests that don't fit, for `openapi exceptions`
+    /// Only record the requests that don't fit, for `propose exceptions`
     #[arg(long)]
     shadow: bool,
 }
@@ -77,8 +77,17 @@ fn config_manifest(name: &str, text: &str) -> String {
     format!("{head}data:\n  value: {}", scalar(text))
 }
 
+/// Where the API runs.
+#[derive(Clone, Copy)]
+pub enum Upstream<'a> {
+    Given(&'a Url),
+    OfDocument,
+    /// Where the cluster's Service says.
+    Kept,
+}
+
 /// Returns the Config's manifest, and the Service.
-pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(String, Imported)> {
+pub fn import(file: &Path, service: &str, upstream: Upstream<'_>) -> Result<(String, Imported)> {
     let (mut warnings, mut notes) = (Vec::new(), Vec::new());
     let text = stored(file, &mut warnings, &mut notes)?;
     let document = Document::read(&text).with_context(|| shown(file))?;
@@ -94,16 +103,10 @@ pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(Str
 
     let config = Derived::of(service).with("openapi");
     let mut spec = json!({"mode": "HTTP", "config": {"http": {"openapi": {"fromConfig": config}}}});
-    let upstream = upstream.cloned().map_or_else(|| server(&document), Ok)?;
-    let (url, path) = (upstream.as_str(), upstream.path());
-    spec["config"]["upstream"]["url"] = json!(url.strip_suffix(path).unwrap_or(url));
-    if let Some(rewrite) = rewrite(document.base_path(), path.trim_end_matches('/')) {
-        notes.push(format!(
-            "a request for {}/… reaches the upstream as {}/…",
-            document.base_path(),
-            path.trim_end_matches('/')
-        ));
-        spec["config"]["http"]["path"] = rewrite;
+    match upstream {
+        Upstream::Given(url) => send_to(url, &document, &mut spec, &mut notes),
+        Upstream::OfDocument => send_to(&server(&document)?, &document, &mut spec, &mut notes),
+        Upstream::Kept => {}
     }
     if let Some(header) = key_header(&document) {
         spec["authentication"]["keyHeader"] = json!(header);
@@ -125,6 +128,19 @@ pub fn import(file: &Path, service: &str, upstream: Option<&Url>) -> Result<(Str
     }
     let imported = Imported { spec: Some(spec), secrets: Secrets::new(service), warnings, notes };
     Ok((config_manifest(&config, &text) + "---\n", imported))
+}
+
+fn send_to(upstream: &Url, document: &Document, spec: &mut Value, notes: &mut Vec<String>) {
+    let (url, path) = (upstream.as_str(), upstream.path());
+    spec["config"]["upstream"]["url"] = json!(url.strip_suffix(path).unwrap_or(url));
+    if let Some(rewrite) = rewrite(document.base_path(), path.trim_end_matches('/')) {
+        notes.push(format!(
+            "a request for {}/… reaches the upstream as {}/…",
+            document.base_path(),
+            path.trim_end_matches('/')
+        ));
+        spec["config"]["http"]["path"] = rewrite;
+    }
 }
 
 /// Documents also list headers that only go with a key, such as Gitea's `Sudo` and `X-GITEA-OTP`. Those must reach the upstream.

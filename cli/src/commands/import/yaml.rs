@@ -4,7 +4,8 @@ use serde_json::{Map, Value};
 
 const LINE_BYTES_MAX: usize = 120;
 /// These members come first, in this order. The others follow by name.
-const ORDER: &str = "type name mode isPublic authorization config model url upstream providers models input output";
+const ORDER: &str =
+    "type name mode isPublic upstream routes allow authorization config model url providers models input output";
 
 pub fn document(value: &Value) -> String {
     let mut out = String::new();

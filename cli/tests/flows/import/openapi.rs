@@ -64,7 +64,10 @@ spec:
   config: {upstream: {url: \"http://10.0.0.5:8080\"}, http: {openapi: {fromConfig: orders-openapi, isLenient: true}}}
 ";
     assert_eq!(run.out, expected, "{}", run.err);
-    assert_eq!(run.err, "note: the Service is closed until a Policy allows its callers; name one with --policy\n");
+    assert_eq!(
+        run.err,
+        "note: the Service is closed; say who may call it with --allow-group, --allow-user, --allow-team or --policy\n"
+    );
     let run = server.run_with(&["apply", "-"], &[], run.out.as_bytes());
     assert_eq!(run.code, 0, "{}", run.err);
     assert!(
@@ -86,6 +89,54 @@ fn exceptions_and_the_level_survive_an_import() {
     let again = import(&[]);
     assert!(again.contains("query.page") && !again.contains("isLenient"), "{again}");
     assert_eq!(Some(&*import(&["--config-only"])), again.split("---\n").next());
+}
+
+#[test]
+fn allow_gives_the_short_form_which_a_later_import_updates() {
+    let server = Server::start();
+    log_in(&server);
+    let import = |line: &str, text: &str| {
+        server.run_with(&format!("import {line}").split(' ').collect::<Vec<_>>(), &[], text.as_bytes())
+    };
+    let spec = |line: &str, text: &str| {
+        let run = import(line, text);
+        assert_eq!(run.code, 0, "{}", run.err);
+        yaml(run.out.rsplit("---\n").next().unwrap())["spec"].take()
+    };
+    let apply = |name: &str, spec: &Value| {
+        let service = json!({"kind": "Service", "metadata": {"name": name}, "spec": spec});
+        let run = server.run_with(&["apply", "-"], &[], service.to_string().as_bytes());
+        assert_eq!(run.code, 0, "{}", run.err);
+    };
+    let mut api = spec("openapi - --name orders --upstream http://a/shop/v1 --allow-group dev", ORDERS);
+    let config = "config: {http: {openapi: {fromConfig: orders-openapi, isLenient: true}}}";
+    assert_eq!(api, yaml(&format!("upstream: http://a/shop\nallow: {{groups: [dev]}}\n{config}")));
+    api["routes"] = json!([{"path": "/v1/admin", "allow": {}}]);
+    apply("orders", &api);
+    assert_eq!(spec("openapi - --name orders", ORDERS), api);
+    (api["upstream"], api["allow"]) = (json!("http://b"), json!({"users": ["ann"]}));
+    assert_eq!(spec("openapi - --name orders --upstream http://b --allow-user ann", ORDERS), api);
+    assert_eq!(import("openapi - --name orders --config-only --allow-user ann", ORDERS).code, 2);
+
+    let models = "model_list: [{model_name: big, litellm_params: {model: openai/gpt-5, api_key: os.environ/KEY}}]";
+    let mut ai = spec("litellm - --allow-team search", models);
+    assert!(ai["mode"].is_null() && ai["isPublic"].is_null(), "{ai}");
+    // With its mode it is private, and must stay so.
+    ai["mode"] = json!("LLM");
+    ai["config"]["llm"]["models"][0]["allow"] = json!({"users": ["ann"]});
+    apply("litellm", &ai);
+    assert_eq!(spec("litellm -", models), ai);
+    assert!(import("litellm -", &models.replace("big", "large")).err.contains("`big` in `spec.config.llm.models`"));
+    assert!(import("litellm - --name orders", models).err.contains("has mode HTTP"));
+
+    let servers = r#"{"mcpServers": {"files": {"url": "https://a.example/mcp", "excludeTools": ["write"]}}}"#;
+    let tools = spec("mcp - --allow-group dev", servers);
+    let mut earlier = tools.clone();
+    earlier.as_object_mut().unwrap().remove("authorization").unwrap();
+    for current in [&earlier, &tools] {
+        apply("mcp", current);
+        assert_eq!(spec("mcp -", servers), tools);
+    }
 }
 
 #[test]

@@ -48,6 +48,10 @@ impl control::control_service_server::ControlService for Cluster {
         drop(inner);
         let mut inner = self.enter("Apply", &request)?;
         let request = request.into_inner();
+        if request.files.iter().any(|file| file.ends_with("/older-node.yaml")) {
+            let refusal = "ApplyRequest: this server does not know field number 7; nothing was changed";
+            return Err(Status::invalid_argument(refusal));
+        }
         let mut objects = inner.objects.clone();
         let mut results = Vec::new();
         for (index, change) in request.changes.into_iter().enumerate() {
@@ -66,8 +70,7 @@ impl control::control_service_server::ControlService for Cluster {
                         name: key.1,
                         operation: control::result::Operation::Deleted.into(),
                         before: without_data(before).encode(),
-                        after: Vec::new(),
-                        warnings: Vec::new(),
+                        ..Default::default()
                     });
                     continue;
                 }
@@ -106,7 +109,7 @@ impl control::control_service_server::ControlService for Cluster {
                 operation: operation.into(),
                 before: before.map(|before| without_data(before).encode()).unwrap_or_default(),
                 after: without_data(after).encode(),
-                warnings: Vec::new(),
+                ..Default::default()
             });
         }
         let kinds: Vec<Kind> = results

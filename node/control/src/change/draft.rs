@@ -38,6 +38,8 @@ pub struct Draft {
     pub secret: Option<Zeroizing<Vec<u8>>>,
     /// The targets that need a price from the loaded table.
     pub unpriced: Vec<Unpriced>,
+    /// See `ApplyRequest.files`.
+    pub file: Option<String>,
     violations: Vec<Violation>,
     lacks_data: Vec<Violation>,
     warnings: Vec<String>,
@@ -76,7 +78,7 @@ impl Draft {
             _ => None,
         };
         clean(&mut object);
-        Self { path, object, secret, unpriced, violations, lacks_data, warnings }
+        Self { path, object, secret, unpriced, file: None, violations, lacks_data, warnings }
     }
 
     /// Adds the violation that `linter` finds.

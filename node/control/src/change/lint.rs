@@ -4,9 +4,9 @@ mod headers;
 mod money;
 
 use octelium_api::{
-    Object,
-    core::{Service, secret},
-    manifest, name, notifier, validate,
+    Object, allow,
+    core::{Service, secret, service::spec::Mode},
+    long_form, manifest, name, notifier, validate,
 };
 use octelium_policy::Language;
 use serde_json::Value as Json;
@@ -101,15 +101,24 @@ fn reachable(object: &Object, service: &Service) -> Vec<String> {
     let spec = service.spec.clone().unwrap_or_default();
     let asks = !spec.is_anonymous || spec.authorization.as_ref().is_some_and(|list| list.enable_anonymous);
     let mut warnings = Vec::new();
-    if asks && object.attached_policies().is_empty() && object.inline_policies().is_empty() {
+    let has_policy = !(object.attached_policies().is_empty() && object.inline_policies().is_empty());
+    if asks && !has_policy && allow::fields(&spec).is_empty() {
         let who = if spec.is_anonymous { "Namespace or cluster" } else { "User, Group, Session, Namespace or cluster" };
-        warnings.push(format!("spec.authorization: no Policy of its own: only callers whose {who} allows it get in"));
+        let lack = if long_form::is_short(&spec) && !spec.is_anonymous {
+            "spec.allow: missing"
+        } else {
+            "spec.authorization: no Policy of its own"
+        };
+        warnings.push(format!("{lack}: only callers whose {who} allows it get in"));
     }
-    if !spec.is_public {
+    if !long_form::is_public(&spec) {
         let host = name::hosts(object.name(), "<domain>").private_fqdn;
+        // With `allow` it looks like the short form, which has a URL.
+        let looks_short = spec.allow.is_some() && matches!(spec.mode(), Mode::Http | Mode::Web | Mode::Llm | Mode::Mcp);
+        let advice = if looks_short { "; `isPublic: true` gives it a URL" } else { "" };
         warnings.push(format!(
             "spec.isPublic: not public: it answers only at `{host}`, and only to CLIENT Sessions, as by \
-             `octelium connect --publish`"
+             `octelium connect --publish`{advice}"
         ));
     }
     warnings

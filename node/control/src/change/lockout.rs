@@ -249,6 +249,7 @@ impl ApiAccess {
 pub(crate) fn of_rule(rule: &RuleId) -> String {
     let name = match rule.name.as_str() {
         "" => format!("a rule without a name (priority {})", rule.priority),
+        name if octelium_api::allow::is_field(name) => format!("`{name}`"),
         name => format!("the rule `{name}`"),
     };
     format!("{name} of {}", of_policy(&rule.origin))
@@ -257,6 +258,10 @@ pub(crate) fn of_rule(rule: &RuleId) -> String {
 pub(crate) fn of_policy(origin: &Origin) -> String {
     match origin {
         Origin::Named(policy) => format!("Policy `{}`", policy.name),
+        // Its rules have the same name.
+        Origin::Inline { owner, name } if octelium_api::allow::is_field(name) => {
+            format!("{} `{}`", owner.kind, owner.name)
+        }
         Origin::Inline { owner, name } => {
             let name = if name.is_empty() { String::new() } else { format!(" `{name}`") };
             format!("the inline policy{name} of {} `{}`", owner.kind, owner.name)

@@ -3,7 +3,9 @@
 //! Documents of one change may refer to each other in any order, so they all enter the plan before any is validated.
 
 mod actor;
+mod allow;
 mod archive;
+mod attribution;
 mod authorize;
 mod budgets;
 mod configs;
@@ -15,6 +17,7 @@ mod guard;
 mod holders;
 pub mod key;
 mod key_team;
+mod key_users;
 pub mod locks;
 mod namesakes;
 mod notifiers;
@@ -28,6 +31,7 @@ mod routes;
 mod rule_texts;
 mod session;
 mod shares;
+mod short_fields;
 mod teams;
 
 use std::{
@@ -145,6 +149,8 @@ pub struct Plan {
     steps: HashMap<Id, Step>,
     /// The uids of new resources, by kind and name.
     names: HashMap<Id, String>,
+    /// The files that manifests are from.
+    files: HashMap<Id, String>,
     order: Vec<Id>,
     keys: Vec<Write>,
     violations: Vec<Violation>,
@@ -176,6 +182,7 @@ impl Plan {
             kubernetes_namespaces,
             steps: HashMap::new(),
             names: HashMap::new(),
+            files: HashMap::new(),
             order: Vec::new(),
             keys: Vec::new(),
             violations: Vec::new(),
@@ -275,6 +282,11 @@ impl Plan {
             let path = draft.path_of("metadata.resourceVersion");
             self.violations.push(Violation::coded(Code::OutOfRange, path, message));
         }
+        let updated = before.as_ref().filter(|_| mode == Mode::Update);
+        if let Some(refusal) = updated.and_then(|stored| short_fields::violation(&stored.object, draft)) {
+            self.violations.push(refusal);
+            return None;
+        }
         let at = |code, message: String| Some(Violation::coded(code, draft.path_of("metadata.name"), message));
         let misplaced = match (mode, &before) {
             (Mode::Create, Some(_)) => at(Code::AlreadyExists, format!("{kind} `{name}` already exists")),
@@ -310,6 +322,7 @@ impl Plan {
         }
         let put = Put { path: draft.path.clone(), before, object, secret: draft.secret.clone(), by_hand: true };
         let id = self.insert(put);
+        self.files.extend(id.clone().zip(draft.file.clone()));
         if id.is_none() {
             let message = format!("{kind} `{name}` is changed twice");
             self.violations.push(Violation::at(draft.path_of("metadata.name"), message));

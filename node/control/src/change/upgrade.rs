@@ -92,7 +92,7 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
         Write::PutKey { name, .. } => of_key(name, None),
         Write::PutKeyIf { name, .. } => of_key(name, Some(Level::RECORDED)),
         Write::RaiseLevel(level) => Some((*level, format!("level {level}"))),
-        Write::ReleaseBudgets { .. } => Some((Level::LEDGER, "`ratelimit release`".to_owned())),
+        Write::ReleaseBudgets { .. } => Some((Level::LEDGER, "`release ratelimits`".to_owned())),
         Write::Book(_) => Some((Level::OWNERS, "batches".to_owned())),
         Write::Import(_) => Some((Level::LEDGER, "a backup with another cluster's usage".to_owned())),
         Write::CarryBudgets { .. } => Some((Level::LEDGER, CARRIED_COUNTS.to_owned())),
@@ -108,10 +108,11 @@ pub(crate) fn of_object(state: &State, object: &Object) -> Option<(Level, String
     // An older member couldn't compile such an expression, and would deny every request that is subject to it.
     let has = |encoded: Vec<u8>, text: &str| memchr::memmem::find(&encoded, text.as_bytes()).is_some();
     let in_rules = |text| policies_in(object).any(|policy| has(policy.encode_to_vec(), text));
-    let names_operation = in_rules(OPERATION) || spec.is_some_and(|spec| has(spec.encode_to_vec(), OPERATION));
+    let in_expressions = |text| in_rules(text) || spec.is_some_and(|spec| has(spec.encode_to_vec(), text));
     let without_field = [
-        (names_operation, Level::APPROVALS, "`ctx.request.openapi` in an expression"),
+        (in_expressions(OPERATION), Level::APPROVALS, "`ctx.request.openapi` in an expression"),
         (in_rules("ctx.api"), Level::TEAMS, "`ctx.api` in a rule"),
+        (in_expressions("ctx.teams"), Level::SHORT_FORMS, "`ctx.teams` in an expression"),
         (spec.is_some_and(octelium_api::mcp::has_query), Level::OWNERS, "a query in the URL of an MCP server"),
         (is_budget_of_member(object), Level::MEMBERS, "a team's Budget for a member"),
         (octelium_api::subrequests::has_newer_variable(object), Level::INGRESS, "this variable in `signInURL`"),
@@ -152,5 +153,14 @@ mod tests {
             let needed = of_object(&State::default(), &manifest::from_json(Kind::Budget, &document).unwrap());
             assert_eq!(needed.is_some_and(|(level, _)| level == Level::MEMBERS), waits, "{name} for {user}");
         }
+    }
+
+    #[test]
+    fn the_callers_teams_wait_for_all_nodes_outside_policies_too() {
+        let rule = json!({ "condition": { "match": "'red' in ctx.teams" }, "configName": "red" });
+        let spec = json!({ "mode": "HTTP", "dynamicConfig": { "rules": [rule] } });
+        let document = json!({ "kind": "Service", "metadata": { "name": "shop" }, "spec": spec });
+        let needed = of_object(&State::default(), &manifest::from_json(Kind::Service, &document).unwrap());
+        assert!(needed.is_some_and(|(level, _)| level == Level::SHORT_FORMS));
     }
 }

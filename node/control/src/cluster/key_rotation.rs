@@ -102,7 +102,7 @@ fn failed(reason: impl ToString) -> Rejection {
 }
 
 fn busy() -> Rejection {
-    failed("another rotation is under way; `octeliumctl cluster rotate --status` shows what it waits for")
+    failed("another rotation is under way; `octeliumctl rotate cluster --status` shows what it waits for")
 }
 
 /// The cluster acts, and the history doesn't record it.

@@ -129,7 +129,7 @@ impl Control {
         done.await.map(drop).map_err(rejected)
     }
 
-    /// Takes a node out of the cluster, as `octeliumctl cluster remove` does.
+    /// Takes a node out of the cluster, as `octeliumctl delete node` does.
     ///
     /// # Errors
     /// If there is no such node, it is the last one, its calls would go uncharged, or too few others could decide it.

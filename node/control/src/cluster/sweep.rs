@@ -54,6 +54,9 @@ impl Control {
                     tracing::error!(%error, "the keys that sign tokens can't be renewed");
                 }
                 crate::cluster::callers_ca::sweep(plan, &store.sealing);
+                if is_first {
+                    crate::change::writers::orphans(plan.state()).into_iter().for_each(|write| plan.key(write));
+                }
                 Ok::<_, Rejection>(remove(plan, part))
             });
             removed += done.await.map_err(|rejection| Error::Rejected(rejection.to_string()))?.value;

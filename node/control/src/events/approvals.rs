@@ -34,7 +34,7 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
             .map(|step| if step.group.is_empty() { user.clone() } else { format!("a member of {}", step.group) })
             .collect();
         let (path, command) = match approval.url.is_empty() {
-            true => ("/console/notifications".to_owned(), format!(" Run `octeliumctl approval approve {id}`.")),
+            true => ("/console/notifications".to_owned(), format!(" Run `octeliumctl approve {id}`.")),
             false => (format!("{}{id}", approvals::PATH), String::new()),
         };
         let end = words::moment(approval.expires_at.map_or(0, |at| at.seconds));

@@ -104,7 +104,7 @@ fn add(found: &mut Found, budget: &RateLimit, stage: Stage) {
         Stage::Stranded(_) => {
             let advice = format!(
                 "A node crashed or is cut off, so it isn't known how much of that its calls have used. If the node is down, \
-                 start it. Otherwise free the amount with `octeliumctl ratelimit release {}`.",
+                 start it. Otherwise free the amount with `octeliumctl release {}`.",
                 selector(budget)
             );
             (Type::BudgetWarning, "/held".to_owned(), "is held by a lost node".to_owned(), advice)
@@ -122,11 +122,13 @@ fn add(found: &mut Found, budget: &RateLimit, stage: Stage) {
     });
 }
 
-/// The arguments that name it to `octeliumctl ratelimit`.
+/// The arguments that name it to `octeliumctl release`.
 fn selector(budget: &RateLimit) -> String {
     match budget::name_of(&budget.plugin) {
-        Some(name) => format!("--budget {name}"),
-        None => format!("{} --plugin {}", budget.service, budget.plugin.split(' ').next().unwrap_or_default()),
+        Some(name) => format!("budget {name}"),
+        None => {
+            format!("ratelimits {} --plugin {}", budget.service, budget.plugin.split(' ').next().unwrap_or_default())
+        }
     }
 }
 

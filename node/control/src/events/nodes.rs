@@ -117,7 +117,7 @@ fn fault_of(node: &Node) -> Option<(&'static str, bool, &'static str, String)> {
     let skew = node.clock_skew_milliseconds.unwrap_or_default().unsigned_abs();
     Some(match node {
         Node { is_reachable: false, id, address, unreachable_reason, .. } => {
-            let remedy = format!("Start it again, or run `octeliumctl cluster remove {id}` if it is gone for good.");
+            let remedy = format!("Start it again, or run `octeliumctl delete node {id}` if it is gone for good.");
             let is_planned = is_expected_back(node);
             let cause = if is_planned { "it was stopped or drained" } else { unreachable_reason.as_str() };
             ("lost", !is_planned, "doesn't answer", format!("At {address}: {cause}. {remedy}"))

@@ -7,6 +7,7 @@ use octelium_actors::sessions::{SessionEntry, table};
 use octelium_api::{
     Kind, Object,
     control::{PreviewToolsRequest, PreviewToolsResponse},
+    long_form,
 };
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
@@ -41,7 +42,7 @@ pub(crate) async fn preview(
             // The servers are told who asks, so a team can't ask for anybody else.
             let user = scope::find(&state, scope, Kind::User, user, "user")?;
             let is_public =
-                matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
+                matches!(service, Object::Service(service) if service.spec.as_ref().is_some_and(long_form::is_public));
             table::assumed(&state, Arc::default(), user, is_public, Vec::new())
         }
     };

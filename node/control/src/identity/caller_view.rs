@@ -86,12 +86,12 @@ impl CallerView {
     }
 }
 
-pub(crate) fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Route> {
+pub(crate) fn route<'a>(routes: &'a Routes, service: &str) -> Option<&'a Arc<Route>> {
     let hosts = name::hosts(service, &routes.domain);
     let mut all = hosts.public.iter().chain([&hosts.private_fqdn]);
     let found = all.find_map(|host| routes.route(host))?;
     // The host may belong to another Service by now.
-    (found.reference.name == service).then_some(&**found)
+    (found.reference.name == service).then_some(found)
 }
 
 impl Inner {

@@ -1,11 +1,15 @@
-//! `ListTeamMembers`: who is in a team. It tells nothing of their other Groups or teams.
+//! `ListTeamMembers`: who is in a team or Group. It tells nothing of their other Groups or teams.
 
 use std::sync::Arc;
 
-use octelium_actors::{login::with_groups, sessions::Standing};
+use octelium_actors::{
+    login::{add_groups, with_groups},
+    sessions::Standing,
+};
 use octelium_api::{
     Kind, Object,
     control::{ListTeamMembersRequest, ListTeamMembersResponse, Membership},
+    login,
     team::{self, Team},
 };
 use octelium_consensus::State;
@@ -29,20 +33,33 @@ pub async fn list(
         limit @ ..=LIMIT_MAX => limit,
         _ => return Err(Rejection::at("limit", format!("at most {LIMIT_MAX}"))),
     };
-    if let Some(violation) = octelium_api::name::violation(Kind::Namespace, &request.team) {
-        return Err(Rejection::at("team", violation));
+    let (field, kind, name) = match (request.team.is_empty(), request.group.is_empty()) {
+        (_, true) => ("team", Kind::Namespace, request.team.clone()),
+        (true, false) => ("group", Kind::Group, request.group.clone()),
+        (false, false) => return Err(Rejection::at("group", "can't stand beside `team`")),
+    };
+    if let Some(violation) = octelium_api::name::violation(kind, &name) {
+        return Err(Rejection::at(field, violation));
     }
     reading(inner, actor, move |store, rights| {
-        let (state, name) = (store.state(), &request.team);
-        let reads_all = rights.may_read(Kind::User) && rights.may_read(Kind::Namespace);
-        if !reads_all && rights.teams().all(|own| own != name) {
-            let message = format!("you need a role in team `{name}`, or the right to list Users and Namespaces");
-            return Err(Rejection::new(Code::PermissionDenied, message));
-        }
-        let team =
-            state.team(name).ok_or_else(|| Rejection::new(Code::NotFound, format!("there is no team `{name}`")))?;
-        let users = state.list(Kind::User).map(|user| with_groups(&state, user));
-        let mut members: Vec<_> = users.filter_map(|user| membership(&state, team, &user.object)).collect();
+        let (state, name) = (store.state(), &name);
+        let reads_all = rights.may_read(Kind::User) && rights.may_read(kind);
+        let missing = |what: &str| Rejection::new(Code::NotFound, format!("there is no {what} `{name}`"));
+        let mut members: Vec<_> = if kind == Kind::Group {
+            if !reads_all {
+                return Err(Rejection::new(Code::PermissionDenied, "you need the right to list Users and Groups"));
+            }
+            state.by_name(kind, name).ok_or_else(|| missing("Group"))?;
+            state.list(Kind::User).filter_map(|user| in_group(&state, name, &user.object)).collect()
+        } else {
+            if !reads_all && rights.teams().all(|own| own != name) {
+                let message = format!("you need a role in team `{name}`, or the right to list Users and Namespaces");
+                return Err(Rejection::new(Code::PermissionDenied, message));
+            }
+            let team = state.team(name).ok_or_else(|| missing("team"))?;
+            let users = state.list(Kind::User).map(|user| with_groups(&state, user));
+            users.filter_map(|user| membership(&state, team, &user.object)).collect()
+        };
         let total = members.len() as u32;
         members.retain(|member| member.user > request.after);
         members.sort_unstable_by(|one, other| one.user.cmp(&other.user));
@@ -50,6 +67,25 @@ pub async fn list(
         Ok(ListTeamMembersResponse { members, total })
     })
     .await
+}
+
+fn in_group(state: &State, group: &String, object: &Object) -> Option<Membership> {
+    let Object::User(user) = object else { return None };
+    let is_direct = user.spec.as_ref()?.groups.contains(group);
+    let has_provider = !login::links(user).is_empty() || !login::provisions(user).is_empty();
+    let is_from_provider = has_provider && {
+        let mut user = user.clone();
+        user.spec.as_mut()?.groups.clear();
+        add_groups(state, &mut user);
+        user.spec?.groups.contains(group)
+    };
+    (is_direct || is_from_provider).then(|| Membership {
+        user: object.name().to_owned(),
+        standing: Standing::of_user(state, user).word().to_owned(),
+        is_from_provider,
+        is_direct,
+        ..Membership::default()
+    })
 }
 
 /// `None` if none of the team's lists has the User, who must come [`with_groups`].
@@ -72,5 +108,6 @@ pub(super) fn membership(state: &State, team: Team<'_>, user: &Object) -> Option
         roles,
         groups,
         standing: Standing::of_user(state, resource).word().to_owned(),
+        ..Membership::default()
     })
 }

@@ -53,7 +53,7 @@ pub(crate) async fn release(
     let done = inner.store.change(actor, |plan| {
         let name = plan.state().key_names(PENDING_BATCHES).find(|name| name.ends_with(&suffix));
         let pending: Pending = name.and_then(|name| stored::open(plan.state(), sealing, name)).ok_or_else(|| {
-            Rejection::new(Code::NotFound, "no pending batch has this ID; `octeliumctl batch list` shows them")
+            Rejection::new(Code::NotFound, "no pending batch has this ID; `octeliumctl get batches` shows them")
         })?;
         if !pending.is_released {
             let write = Pending { is_released: true, ..pending.clone() }.write(plan.state(), sealing);

@@ -27,6 +27,7 @@ use crate::{
         rejection::{Rejection, Violation},
         rights::Verb,
         upgrade,
+        version::manifest_version,
     },
 };
 
@@ -82,7 +83,7 @@ struct StoredAnswer {
 
 /// Makes all changes of the request, or none.
 pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Result<ApplyResponse, Status> {
-    let ApplyRequest { request_id, dry_run, changes, allow_lockout, may_divide, take_over } = request;
+    let ApplyRequest { request_id, dry_run, changes, allow_lockout, may_divide, take_over, files } = request;
     let actor =
         &Actor { allows_lockout: actor.allows_lockout || allow_lockout, overrides_owner: take_over, ..actor.clone() };
     if request_id.len() > REQUEST_ID_BYTES_MAX {
@@ -91,6 +92,10 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     if changes.len() > CHANGES_MAX {
         return Err(Rejection::at("changes", format!("{} changes; at most {CHANGES_MAX}", changes.len())).into());
     }
+    if files.len() > changes.len() {
+        return Err(Rejection::at("files", "there are more files than changes").into());
+    }
+    let has_files = !files.is_empty();
     let digest = fingerprint(&actor.user_uid, &changes);
     let store = &inner.store;
     let now = store.now();
@@ -98,7 +103,12 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     let linter = inner.hooks.linter.clone();
     let (nodes, age_max) = (store.replica.known_members().len(), store.views.age_max);
     let checking = tokio::task::spawn_blocking(move || {
-        let prepared = prepare(changes, now, linter.as_deref());
+        let mut prepared = prepare(changes, now, linter.as_deref());
+        for (change, file) in prepared.iter_mut().zip(files) {
+            if let Ok(Prepared::Put(draft, _)) = change {
+                draft.file = Some(file);
+            }
+        }
         let mut warnings = warnings_of(&prepared, linter.as_deref());
         for (change, warnings) in prepared.iter().zip(&mut warnings) {
             if let Ok(Prepared::Put(draft, _)) = change {
@@ -112,7 +122,14 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     if dry_run {
         let (ids, mut proposal) = plan_all(inner, actor, &prepared).await?;
         unstamp(&mut proposal);
-        return Ok(ApplyResponse { results: results(&ids, &proposal, &warnings), index: 0 });
+        let mut results = results(&ids, &proposal, &warnings);
+        if has_files {
+            for (result, touched) in results.iter_mut().zip(ids.iter().filter_map(|id| proposal.touched.get(id))) {
+                let version = touched.before.as_ref().map(|stored| manifest_version(&stored.object));
+                result.expected_version = version.unwrap_or_else(|| "-".to_owned());
+            }
+        }
+        return Ok(ApplyResponse { results, index: 0 });
     }
     if may_divide && parts::is_large(&prepared) {
         store.catch_up().await?;
@@ -168,6 +185,9 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
                     result.before.clear();
                     result.after.clear();
                 });
+            }
+            if answer.encoded_len() > ANSWER_BYTES_MAX {
+                answer.results.iter_mut().for_each(|result| result.removals.clear());
             }
             let kept = StoredAnswer {
                 at_unix_nanos: now.counted().unix_nanos(),
@@ -313,6 +333,8 @@ fn results(ids: &[Id], proposal: &Proposal, warnings: &[Vec<String>]) -> Vec<Cha
             operation: operation.into(),
             before: before.map(octelium_api::Object::encode).unwrap_or_default(),
             after: touched.after.as_ref().map(octelium_api::Object::encode).unwrap_or_default(),
+            removals: proposal.removals.get(&(*kind, uid.clone())).cloned().unwrap_or_default(),
+            expected_version: String::new(),
             // Warnings about a resource that doesn't change were given when it was stored.
             warnings: if operation == Operation::Unchanged {
                 Vec::new()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use octelium_api::control::revision::Source;
+use octelium_api::{control::revision::Source, fields::MEANS};
 use octelium_policy::OwnedRequest;
 use tonic::{Request, Status, metadata::MetadataMap};
 
@@ -44,6 +44,7 @@ pub fn actor<T>(request: &Request<T>, service: &str, method: &str) -> Result<Act
         overrides_owner: false,
         writes_routes: false,
         author: Author::new(Source::Api, &caller.user_name),
+        means: request.metadata().get(MEANS).and_then(|means| means.to_str().ok()).unwrap_or("the API").to_owned(),
     })
 }
 

@@ -6,7 +6,7 @@ use aws_lc_rs::digest;
 use octelium_api::{
     Kind, Object,
     core::{main_service_server::MainService, *},
-    duration,
+    duration, long_form,
     meta::{DeleteOptions, GetOptions, ObjectReference, OperationResult},
     name, status,
 };
@@ -139,7 +139,7 @@ fn listed(state: &State, actor: &Actor, kind: Kind, owners: &[String]) -> Vec<Ar
 }
 
 fn wants_service(options: &ListServiceOptions, object: &Object) -> bool {
-    let has_mode = || matches!(object, Object::Service(Service { spec: Some(spec), .. }) if spec.mode == options.mode);
+    let has_mode = || matches!(object, Object::Service(Service { spec: Some(spec), .. }) if i32::from(long_form::mode(spec)) == options.mode);
     contains(object.name(), &options.search) && (options.mode == 0 || has_mode())
 }
 

@@ -5,7 +5,8 @@ use std::{collections::HashSet, sync::Arc};
 use octelium_actors::router::Routes;
 use octelium_api::{
     Kind, Object,
-    core::{self, service::spec::Mode},
+    core::service::spec::Mode,
+    long_form,
     meta::{GetOptions, Metadata, ObjectReference},
     name,
     user::{
@@ -82,7 +83,7 @@ fn credential_of(session: &Stored) -> Option<ObjectReference> {
 
 fn mode_of(stored: &Stored) -> service::spec::Type {
     let mode = match &stored.object {
-        Object::Service(service) => service.spec.as_ref().map_or(Mode::Unset, core::service::Spec::mode),
+        Object::Service(service) => service.spec.as_ref().map_or(Mode::Unset, long_form::mode),
         _ => Mode::Unset,
     };
     service::spec::Type::from_str_name(mode.as_str_name()).unwrap_or_default()
@@ -103,7 +104,7 @@ fn service(stored: &Stored, routes: &Routes) -> Service {
             port: status.port,
             r#type: mode_of(stored).into(),
             is_tls: spec.is_tls,
-            is_public: spec.is_public,
+            is_public: long_form::is_public(&spec),
         }),
         status: Some(service::Status {
             namespace: status.namespace_ref.map(|namespace| namespace.name).unwrap_or_default(),

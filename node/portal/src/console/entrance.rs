@@ -169,7 +169,6 @@ async fn show(visit: &mut Visit) -> Outcome {
         csrf: visit.csrf.clone(),
         person: words::person(&session),
         user: session.user.reference.name.clone(),
-        user_uid: session.user.reference.uid.clone(),
         tasks: Default::default(),
         is_borrowed,
         sections: open,

@@ -4,18 +4,24 @@
 //! resources from these, and lets the form check, show or apply them. [`done`] is the page that follows.
 
 mod access;
+pub mod allow;
 pub mod budget;
 pub mod checks;
 mod done;
 mod field;
+pub mod group;
+mod host;
 pub mod invite;
 pub mod key;
+pub mod mcp;
 pub mod notifier;
 mod page;
 mod place;
 pub mod provider;
 pub mod publish;
 pub mod secret;
+pub mod sign_on;
+pub mod team;
 mod token;
 
 use askama::Template;
@@ -32,6 +38,10 @@ const KEY: Task = ("Create a key", "/console/new-key", Kind::Credential);
 const BUDGET: Task = ("Set a budget", "/console/budget", Kind::Budget);
 const PUBLISH: Task = ("Publish an API", "/console/publish", Kind::Service);
 const NOTIFIER: Task = ("Add a Notifier", "/console/notifier", Kind::Notifier);
+const MCP: Task = ("Add an MCP server", "/console/mcp", Kind::Service);
+const GROUP: Task = ("Create a Group", "/console/new-group", Kind::Group);
+const TEAM: Task = ("Create a team", "/console/new-team", Kind::Namespace);
+const SIGN_ON: Task = ("Set up single sign-on", "/console/sign-on", Kind::IdentityProvider);
 
 #[derive(Template)]
 #[template(path = "console/forms/buttons.html")]
@@ -45,10 +55,15 @@ pub async fn buttons(console: &Console) -> Html {
     let all: &[Task] = match console.path.as_str() {
         // The page is about one resource.
         _ if !console.parameter("name").is_empty() => &[],
-        "/console" => &[PROVIDER, INVITE, KEY, BUDGET, PUBLISH, NOTIFIER],
-        "/console/people" => &[INVITE, KEY],
-        "/console/models" => &[PROVIDER, BUDGET],
-        "/console/services" => &[PUBLISH, PROVIDER],
+        "/console" => &[PROVIDER, MCP, PUBLISH, INVITE, SIGN_ON, GROUP, TEAM, KEY, BUDGET, NOTIFIER],
+        "/console/people" => match console.parameter("tab").as_str() {
+            "groups" => &[GROUP, INVITE],
+            "providers" => &[SIGN_ON],
+            _ => &[INVITE, KEY, GROUP, SIGN_ON],
+        },
+        "/console/teams" => &[TEAM],
+        "/console/models" => &[PROVIDER, MCP, BUDGET],
+        "/console/services" => &[PUBLISH, PROVIDER, MCP],
         _ => &[],
     };
     let questions: Vec<_> = all.iter().map(|(.., kind)| ("create", *kind, "")).collect();

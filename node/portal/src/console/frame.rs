@@ -22,7 +22,6 @@ pub struct Surroundings {
     pub person: String,
     /// The name of the visitor's User.
     pub user: String,
-    pub user_uid: String,
     /// The buttons that lead to forms.
     pub tasks: Html,
     /// Whether a link has let the browser in, which then has no portal.

@@ -118,6 +118,20 @@ impl Console {
         self.permissions(&[(verb, kind, name)]).await == [true]
     }
 
+    /// Refuses a form that the visitor couldn't send.
+    pub(super) async fn require_write(&self, verb: &str, kind: Kind, name: &str) -> Result<(), Failure> {
+        let what = if name.is_empty() { format!("{kind}s") } else { format!("the {kind} `{name}`") };
+        let refusal = Failure::new(Code::PermissionDenied, format!("you may not {verb} {what}"));
+        self.may_write(verb, kind, name).await.then_some(()).ok_or(refusal)
+    }
+
+    /// A resource that the visitor may change.
+    pub(super) async fn get_to_update(&self, kind: Kind, name: &str) -> Result<Object, Failure> {
+        let stored = self.get(kind, name).await?;
+        self.require_write("update", kind, stored.name()).await?;
+        Ok(stored)
+    }
+
     pub(super) async fn places(&self, kind: Kind) -> Places {
         let namespaces = match team::KINDS.contains(&kind) {
             true => self.first(Kind::Namespace, NAMESPACES_MAX).await,

@@ -1,4 +1,4 @@
-//! Users, Sessions and keys, with the buttons that lock and revoke them.
+//! Users, Sessions and keys, with the buttons that lock and revoke them, and Groups and identity providers.
 
 pub mod rows;
 
@@ -34,12 +34,13 @@ struct Tab {
     columns: [&'static str; 4],
     /// What it takes to have one.
     hint: (&'static str, &'static str),
+    /// Empty if it isn't locked here.
     locking: &'static str,
     /// Empty if it can't be revoked.
     revoking: &'static str,
 }
 
-static TABS: [Tab; 3] = [
+static TABS: [Tab; 5] = [
     Tab {
         value: "users",
         label: "Users",
@@ -76,6 +77,33 @@ static TABS: [Tab; 3] = [
         locking: "It is refused, with the Sessions that it has made, until you unlock it.",
         revoking: "It is deleted, and the Sessions that it has made end. Its token never works again.",
     },
+    Tab {
+        value: "groups",
+        label: "Groups",
+        kind: Kind::Group,
+        noun: "Group",
+        list: "/octelium.api.main.core.v1.MainService/ListGroup",
+        page: "/console/group",
+        columns: ["Group", "Policies", "Owner", "Created"],
+        hint: ("A Group gives several people the same access. On the command line:", "octeliumctl create group NAME"),
+        locking: "",
+        revoking: "",
+    },
+    Tab {
+        value: "providers",
+        label: "Single sign-on",
+        kind: Kind::IdentityProvider,
+        noun: "identity provider",
+        list: "/octelium.api.main.core.v1.MainService/ListIdentityProvider",
+        page: "/console/check-sign-on",
+        columns: ["Provider", "Issuer", "Gives the Groups", "Created"],
+        hint: (
+            "With one, people log in with their account at Google, Microsoft, GitHub or any OpenID Connect provider.",
+            "",
+        ),
+        locking: "",
+        revoking: "",
+    },
 ];
 
 #[derive(Template)]
@@ -90,6 +118,16 @@ struct People {
     may_lock: bool,
     may_revoke: bool,
     pager: Pager,
+}
+
+impl People {
+    fn search_label(&self) -> &'static str {
+        if matches!(self.tab.kind, Kind::Group | Kind::IdentityProvider) {
+            "Search by name"
+        } else {
+            "Search by name or User"
+        }
+    }
 }
 
 #[derive(Template)]
@@ -134,8 +172,10 @@ pub async fn show(console: &Console) -> Outcome {
 fn describe(tab: &Tab, action: &str, name: &str) -> Result<(&'static str, &'static str), Failure> {
     match action {
         _ if name::violation(tab.kind, name).is_some() => Err(Failure::new(Code::InvalidArgument, "that isn't a name")),
-        "lock" => Ok(("Lock", tab.locking)),
-        "unlock" => Ok(("Unlock", "Its requests are accepted again, as far as Policies allow them.")),
+        "lock" if !tab.locking.is_empty() => Ok(("Lock", tab.locking)),
+        "unlock" if !tab.locking.is_empty() => {
+            Ok(("Unlock", "Its requests are accepted again, as far as Policies allow them."))
+        }
         "revoke" if !tab.revoking.is_empty() => Ok(("Revoke", tab.revoking)),
         _ => Err(Failure::new(Code::InvalidArgument, "there is no such action")),
     }
@@ -179,6 +219,10 @@ async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Ou
             let list = lists::read(console, api::LIST_USER, lists::BY_NAME, request).await?;
             (list.items.into_iter().map(|user| Row::user(user, now)).collect(), list.list_response_meta, false)
         }
+        Kind::Group | Kind::IdentityProvider => {
+            let (all, meta) = console.list(tab.kind).await?;
+            (all.iter().map(|it| Row::group_or_provider(it, now)).collect(), meta, false)
+        }
         Kind::Session => {
             let request = |common, search| ListSessionOptions { common, search, ..Default::default() };
             let may_revoke = console.may(api::DELETE_SESSION).await;
@@ -193,7 +237,7 @@ async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Ou
             (list.items.into_iter().map(|key| Row::key(key, now)).collect(), list.list_response_meta, may_revoke)
         }
     };
-    let (search, may_lock) = (console.parameter("q"), console.may(api::SET_LOCK).await);
+    let (search, may_lock) = (console.parameter("q"), !tab.locking.is_empty() && console.may(api::SET_LOCK).await);
     let choice = |one: &&'static Tab| Choice {
         name: one.label,
         link: url("/console/people", &[("tab", one.value), ("q", &search)]),

@@ -1,5 +1,6 @@
-//! The pages of a person, a key and a team: what it is, what it has spent, and what limits it.
+//! The pages of a person, a key, a Group and a team: what it is, what it has spent, and what limits it.
 
+pub mod group;
 pub mod key;
 pub mod members;
 pub mod offboard;

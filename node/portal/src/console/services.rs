@@ -1,6 +1,6 @@
 //! The list of Services, and the page of one.
 
-mod rules;
+pub mod rules;
 
 use askama::Template;
 use octelium_api::{
@@ -13,7 +13,7 @@ use octelium_api::{
             spec::{Mode, Route, route::r#match::Path},
         },
     },
-    kubernetes,
+    kubernetes, long_form,
     meta::GetOptions,
     name, portable, route,
 };
@@ -179,7 +179,7 @@ fn health_of(service: &Service, health: Option<&ServiceHealth>) -> State {
 
 fn upstreams(service: &Service, spec: &Spec) -> Vec<(String, String)> {
     let mut all = Vec::new();
-    for (_, config) in config::all(&octelium_api::long_form::expanded(spec)) {
+    for (_, config) in config::all(&long_form::expanded(spec)) {
         let urls = config::upstream_urls(config, "").into_iter().map(|one| match one.user {
             "" => one.url.to_owned(),
             user => format!("{}, through {user}", one.url),
@@ -204,7 +204,7 @@ impl About {
             None => hosts.public_fqdn,
         };
         let public = octelium_tokens::browser::origin_of(&host, &around.origin);
-        let (reach, url) = match (spec.is_public, spec.is_anonymous) {
+        let (reach, url) = match (long_form::is_public(spec), spec.is_anonymous) {
             _ if is_built_in(name) => ("Built in", public),
             _ if spec.route.as_ref().is_some_and(|route| !route.error.is_empty()) => ("Closed", route::hosts(spec)),
             _ if !spec.listeners.is_empty() => ("Listeners", route::hosts(spec)),
@@ -212,7 +212,7 @@ impl About {
                 (if is_anonymous { "Anonymous" } else { "Behind log-in" }, route::hosts(spec))
             }
             (true, true) => ("Anonymous", public),
-            (true, false) => ("Public", public),
+            (true, false) => ("Behind log-in", public),
             (false, _) => ("Private", hosts.private_fqdn),
         };
         let description = service.metadata.as_ref().map_or("", |metadata| &metadata.description);
@@ -220,7 +220,10 @@ impl About {
             name: words::service(name).to_owned(),
             description: text::cut(description, description_bytes_max),
             owner: kubernetes::route_owner(&service.clone().into()).unwrap_or_default(),
-            mode: if spec.mode() == Mode::Unset { "HTTP" } else { spec.mode().as_str_name() },
+            mode: match long_form::mode(spec) {
+                Mode::Unset => "HTTP",
+                mode => mode.as_str_name(),
+            },
             reach,
             url,
             paths: spec.route.as_ref().map(paths).unwrap_or_default(),

@@ -262,7 +262,7 @@ fn table(
     (found.rows.iter().zip(&shown).map(named).collect(), sums)
 }
 
-/// All rows of the report, as `octeliumctl usage get -o csv` prints them.
+/// All rows of the report, as `octeliumctl get usage -o csv` prints them.
 pub async fn download(console: &Console) -> Outcome {
     let Report { month, column, request } = Report::of(console)?;
     let by = request.by.clone();

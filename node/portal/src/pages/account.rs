@@ -1,15 +1,15 @@
 //! A person's Services, Sessions and usage.
 
 use askama::Template;
-use octelium_actors::login::last_used_unix;
+use octelium_actors::{login::last_used_unix, router::Route};
 use octelium_api::{
     control,
-    core::{Service, Session, service::spec::Mode, session::status::authentication::info::Aal},
-    name, openapi,
+    core::{Session, service::spec::Mode, session::status::authentication::info::Aal},
 };
 
 use super::{
     apis, budgets,
+    paging::Paging,
     service::{self, address::Address},
 };
 use crate::{
@@ -22,6 +22,8 @@ use crate::{
 
 /// As many as the style sheet has.
 const HUES: usize = 7;
+const CARDS_PER_PAGE: usize = 100;
+const SEARCH_BYTES_MAX: usize = 800;
 
 #[derive(Template)]
 #[template(path = "services.html")]
@@ -30,6 +32,8 @@ struct Services {
     /// Those of mode WEB.
     applications: Vec<Card>,
     others: Vec<Card>,
+    search: String,
+    paging: Paging,
 }
 
 #[derive(Clone)]
@@ -97,30 +101,30 @@ struct UsageRow {
     payer: String,
 }
 
-fn card(visit: &Visit, domain: &str, service: Service) -> Card {
-    let (metadata, spec) = (service.metadata.unwrap_or_default(), service.spec.unwrap_or_default());
-    let host = spec.hostnames.first().cloned().unwrap_or_else(|| name::hosts(&metadata.name, domain).public_fqdn);
-    let label = if metadata.display_name.is_empty() {
-        words::service(&metadata.name).to_owned()
-    } else {
-        metadata.display_name
-    };
-    let (kind, icon) = match spec.mode() {
+fn label(route: &Route) -> &str {
+    let given = route.service.stored().object.metadata().map(|metadata| metadata.display_name.as_str());
+    given.filter(|name| !name.is_empty()).unwrap_or_else(|| words::service(&route.reference.name))
+}
+
+fn card(visit: &Visit, route: &Route) -> Card {
+    let metadata = route.service.stored().object.metadata().cloned().unwrap_or_default();
+    let host = route.hostnames.first().map_or_else(|| route.fqdn.to_string(), ToString::to_string);
+    let label = label(route).to_owned();
+    let (kind, icon) = match route.mode {
         Mode::Grpc => ("gRPC", "braces"),
         Mode::Llm => ("Models", "spark"),
         Mode::Mcp => ("MCP", "plug"),
         _ => ("API", "braces"),
     };
-    let address = visit.logins.routes().service(&metadata.name).map(|route| Address::of(&visit.logins, route));
-    let base_url = address.and_then(|address| address.all().into_iter().next());
+    let base_url = Address::of(&visit.logins, route).all().into_iter().next();
     Card {
         base_url: base_url.map_or_else(|| visit.logins.origin_of(&host), |(_, url)| url),
         path: service::path(&metadata.name),
         initial: label.chars().take(1).flat_map(char::to_uppercase).collect(),
         hue: metadata.name.bytes().fold(0, |hue, byte| (hue * 3 + usize::from(byte)) % HUES),
         description: metadata.description,
-        is_application: spec.mode() == Mode::Web,
-        documentation: openapi::block(&spec).map(|_| apis::path(&metadata.name)),
+        is_application: route.mode == Mode::Web,
+        documentation: route.openapi.as_ref().map(|_| apis::path(&metadata.name)),
         kind,
         icon,
         url: visit.logins.origin_of(&host),
@@ -131,15 +135,15 @@ fn card(visit: &Visit, domain: &str, service: Service) -> Card {
 
 pub async fn services(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::default()) };
-    let domain = visit.logins.routes().domain.clone();
-    let public = visit
-        .logins
-        .services(&session)
-        .await?
-        .into_iter()
-        .filter(|it| it.spec.as_ref().is_some_and(|spec| spec.is_public));
-    let mut cards: Vec<Card> = public.map(|service| card(visit, &domain, service)).collect();
-    cards.sort_by_cached_key(|card| card.label.to_lowercase());
+    let search = visit.parameter("q").filter(|text| text.len() <= SEARCH_BYTES_MAX).unwrap_or_default();
+    let (wanted, mut routes) = (search.trim().to_lowercase(), visit.logins.services(&session).await?);
+    routes.retain(|route| {
+        route.is_public && (route.reference.name.contains(&wanted) || label(route).to_lowercase().contains(&wanted))
+    });
+    routes.sort_by_cached_key(|route| (route.mode != Mode::Web, label(route).to_lowercase()));
+    let turn = |to: usize| page::url("/", &[("q", &search), ("page", &to.to_string())]);
+    let paging = Paging::of(visit, routes.len(), CARDS_PER_PAGE, turn);
+    let cards: Vec<Card> = paging.shown(&routes).iter().map(|route| card(visit, route)).collect();
     let mut applications: Vec<_> = cards.iter().filter(|card| card.is_application).cloned().collect();
     let others = cards.into_iter().filter(|card| !card.is_application || card.documentation.is_some()).collect();
     // Neighbours often have the same initial.
@@ -148,7 +152,7 @@ pub async fn services(visit: &mut Visit) -> Outcome {
         card.hue = (card.hue + usize::from(card.hue == before)) % HUES;
         before = card.hue;
     }
-    Ok(page::show(visit, &Services { frame: Frame::tab(visit, "Services", "/"), applications, others }))
+    Ok(page::show(visit, &Services { frame: Frame::tab(visit, "Services", "/"), applications, others, search, paging }))
 }
 
 fn session_row(session: Session, present: &str, label_of: impl Fn(&String) -> String, now: i64) -> SessionRow {

@@ -1,12 +1,12 @@
 //! A person's API keys.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use askama::Template;
-use octelium_actors::sessions::SessionEntry;
+use octelium_actors::{router::Access, sessions::SessionEntry};
 use octelium_api::{
     core::{Credential, scope},
-    llm, name,
+    name,
     team::Team,
 };
 use octelium_control::login::{Reason, Refusal};
@@ -21,6 +21,9 @@ use crate::{
 };
 
 const PATH: &str = "/keys";
+/// The most Services that the form lists. A search finds the others.
+const CHOICES_MAX: usize = 300;
+const SEARCH_WORDS_MAX: usize = 32;
 
 #[derive(Template)]
 #[template(path = "keys.html")]
@@ -32,6 +35,8 @@ struct Keys {
     needs_proof: bool,
     /// Stored names and labels.
     services: Vec<(String, String)>,
+    /// Words of which a listed Service has one; `None` if all fit the form.
+    search: Option<String>,
     /// The one whose page has led here.
     chosen: String,
     /// The Groups that could pay; empty if no Service has models.
@@ -80,10 +85,8 @@ fn row(key: Credential, session: &SessionEntry, now: i64) -> Row {
 /// The stored names of the Services that a key could be for, and whether each has models.
 async fn choices(visit: &Visit, session: &Arc<SessionEntry>) -> Result<Vec<(String, bool)>, Refusal> {
     let services = visit.logins.services(session).await?.into_iter();
-    let guarded = services.filter(|service| service.spec.as_ref().is_some_and(|spec| !spec.is_anonymous));
-    let mut names: Vec<_> = guarded
-        .map(|service| (service.metadata.unwrap_or_default().name, service.spec.as_ref().is_some_and(llm::is_served)))
-        .collect();
+    let guarded = services.filter(|route| route.access == Access::Session);
+    let mut names: Vec<_> = guarded.map(|route| (route.reference.name.clone(), route.llm.is_some())).collect();
     names.sort();
     Ok(names)
 }
@@ -93,13 +96,20 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<St
     let now = visit.logins.now_unix();
     let services = choices(visit, session).await?;
     let has_models = services.iter().any(|(_, has_models)| *has_models);
+    let chosen = visit.parameter("service").unwrap_or_default();
+    let search = (services.len() > CHOICES_MAX).then(|| visit.parameter("q").unwrap_or_default().to_lowercase());
+    let wanted: Vec<_> = search.iter().flat_map(|text| text.split_whitespace()).take(SEARCH_WORDS_MAX).collect();
+    let names = services.iter().map(|(name, _)| name);
+    let found = names.clone().filter(|name| wanted.is_empty() || wanted.iter().any(|word| name.contains(*word)));
+    let listed: BTreeSet<_> = found.take(CHOICES_MAX).chain(names.filter(|name| **name == chosen)).collect();
     let page = Keys {
         frame: Frame::tab(visit, "Keys", PATH),
         rows: visit.logins.keys(session).into_iter().map(|key| row(key, session, now)).collect(),
         life: visit.logins.personal_key_life().map(|life| words::span(life.as_secs())),
         needs_proof: !visit.has_recent_proof(session),
-        services: services.iter().map(|(name, _)| (name.clone(), words::service(name).to_owned())).collect(),
-        chosen: visit.parameter("service").unwrap_or_default(),
+        services: listed.into_iter().map(|name| (name.clone(), words::service(name).to_owned())).collect(),
+        search,
+        chosen,
         payers: session.user.group_names().filter(|_| has_models).map(str::to_owned).collect(),
         teams: session.principal.teams().map(|team| team.name.to_owned()).collect(),
         problem: made.clone().and_then(Result::err),

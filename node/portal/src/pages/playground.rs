@@ -127,11 +127,10 @@ async fn bench(visit: &Visit, chosen: &str) -> Result<Option<Bench>, Refusal> {
 pub async fn show(visit: &mut Visit) -> Outcome {
     visit.flow = service::return_here(visit);
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
-    let (routes, services) = (visit.logins.routes(), visit.logins.services(&session).await?);
+    let services = visit.logins.services(&session).await?;
     // Values and labels.
     let mut all = Vec::new();
-    for route in services.iter().filter_map(|it| routes.service(&it.metadata.as_ref()?.name)).filter(|it| it.is_public)
-    {
+    for route in services.iter().filter(|it| it.is_public) {
         let name = words::service(&route.reference.name);
         all.extend(route.llm.as_ref().map(|_| (name.to_owned(), format!("{name} (models)"))));
         all.extend(route.mcp.as_ref().map(|_| (format!("{name}{TOOLS}"), format!("{name} (tools)"))));

@@ -12,7 +12,10 @@ use octelium_openapi::visible;
 use serde_json::Value;
 
 use self::{address::Address, snippets::Snippet};
-use super::apis::{self, line};
+use super::{
+    apis::{self, line},
+    paging::Paging,
+};
 use crate::{
     Outcome,
     flow::Flow,
@@ -134,9 +137,7 @@ struct Page {
     /// How many the person may use.
     count: usize,
     rows: Vec<Row>,
-    range: String,
-    previous: Option<String>,
-    next: Option<String>,
+    paging: Paging,
 }
 
 #[derive(Default)]
@@ -234,16 +235,13 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     let models: Vec<_> = offer.models.iter().filter(|model| matches(&model.name)).collect();
     let about = |tool: &Value| [text(tool, "name"), text(tool, "description")].join(" ");
     let tools: Vec<_> = offer.tools.iter().filter(|tool| matches(&about(tool))).collect();
-    let found = models.len() + tools.len();
-    let last = found.div_ceil(ROWS_PER_PAGE).max(1);
-    let number = parameter("page").parse().unwrap_or(1_usize).clamp(1, last);
-    let (start, end) = ((number - 1) * ROWS_PER_PAGE, found.min(number * ROWS_PER_PAGE));
-    let mut rows = model_rows(models.get(start..end).unwrap_or_default(), service, &search);
-    rows.extend(tools.get(start..end).unwrap_or_default().iter().map(|tool| tool_row(tool, service)));
     let turn = |to: usize| {
         let list = if other_list.is_empty() { "" } else { list };
         page::url(&path(service), &[("list", list), ("model", &asked), ("q", &search), ("page", &to.to_string())])
     };
+    let paging = Paging::of(visit, models.len() + tools.len(), ROWS_PER_PAGE, turn);
+    let mut rows = model_rows(paging.shown(&models), service, &search);
+    rows.extend(paging.shown(&tools).iter().map(|tool| tool_row(tool, service)));
 
     let (address, example) = (Address::of(&visit.logins, route), example(&offer.models, &asked));
     let metadata = route.service.stored().object.metadata().cloned().unwrap_or_default();
@@ -267,13 +265,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
         list,
         other_list,
         count: offer.models.len() + offer.tools.len(),
-        range: if last > 1 {
-            format!("{} to {end} of {}", start + 1, words::number(found as u64))
-        } else {
-            String::new()
-        },
-        previous: (number > 1).then(|| turn(number - 1)),
-        next: (number < last).then(|| turn(number + 1)),
+        paging,
         search: search.clone(),
         rows,
         obstacle: offer.obstacle,

@@ -189,10 +189,9 @@ fn refusal(approval: &Approval) -> Rejection {
             let reason = if reason.is_empty() { String::new() } else { format!(" The reason: {reason}") };
             Rejection::new(Code::ApprovalRejected, format!("`{rejected_by}` has rejected this request.{reason}"))
         }
-        _ if url.is_empty() => Rejection::new(
-            Code::ApprovalRequired,
-            format!("{ASK} They approve it with `octeliumctl approval approve {id}`."),
-        ),
+        _ if url.is_empty() => {
+            Rejection::new(Code::ApprovalRequired, format!("{ASK} They approve it with `octeliumctl approve {id}`."))
+        }
         _ => Rejection::new(Code::ApprovalRequired, format!("{ASK} They approve it at {url}"))
             .with_detail(Detail::Link(url.clone())),
     }

@@ -400,7 +400,7 @@ fn stranded(limit: &TokenLimit, left: u64) -> String {
     let (name, left) = (name(limit), amount(limit, left));
     format!(
         "{name} has {left} left, but a node that crashed or is cut off holds too much of that; an administrator can free it \
-         with `octeliumctl ratelimit release`"
+         with `octeliumctl release ratelimits`"
     )
 }
 

@@ -21,7 +21,7 @@ use octelium_actors::{
     },
 };
 use octelium_http::Headers;
-use octelium_policy::{Budget, Context, Value};
+use octelium_policy::{Budget, Context, Origin, Policy, Value};
 use octelium_tokens::owned::OwnerKeys;
 pub(crate) use octelium_tokens::owned::{Home, Opened, is_owned};
 
@@ -114,8 +114,8 @@ pub(super) fn new_home<'a>(
     };
     let session = exchange.session().map(AsRef::as_ref);
     let context = octelium_actors::context_of(route, session, None, Now::read().unix_nanos);
-    let may_use = |(model, target): &(&Arc<ModelRoute>, &Arc<Target>)| {
-        let name = asked.as_deref().or(model.prefix().is_none().then_some(&model.name));
+    let may_use = |(model, target): &(&Arc<ModelRoute>, &Arc<Target>), as_written: bool| {
+        let name = asked.as_deref().or((as_written || model.prefix().is_none()).then_some(&model.name));
         let name = name.map_or(Value::Null, Value::string);
         let (context, condition) = (Context { model: Some(&name), ..context }, target.condition.as_ref());
         access::could_allow(route, session, &context)
@@ -127,7 +127,14 @@ pub(super) fn new_home<'a>(
     let stores =
         |target: &Target| target.known.is_some_and(|known| matches!(&*known.name, "openai" | "azure" | "anthropic"));
     all.sort_by_key(|(_, target)| (!stores(target), target.is_standby));
-    Ok(all.into_iter().find(may_use).map(|(_, target)| target))
+    let has_allow = route.policies.iter().any(is_allow);
+    // With an unknown name, every wildcard seems open to a caller who is listed for one provider. An `allow` opens whole ones.
+    let listed = all.iter().take_while(|_| has_allow).find(|it| may_use(it, true));
+    Ok(listed.or_else(|| all.iter().find(|it| may_use(it, false))).map(|(_, target)| *target))
+}
+
+fn is_allow(policy: &Arc<Policy>) -> bool {
+    matches!(&**policy.origin(), Origin::Inline { name, .. } if octelium_api::allow::is_field(name))
 }
 
 /// Whether a raw ID, once sealed, would let its owner read a response, a conversation or another path.

@@ -1,7 +1,8 @@
 //! Rewrites the upstream's own address in responses to the address that the caller uses, so that redirects and cookies
 //! work behind the gateway.
 //!
-//! Paths without a host stay, and so do addresses on the caller's host: that upstream knows where callers reach it.
+//! Paths without a host stay, and so do addresses on the caller's host: that upstream knows where callers reach it. That of
+//! a mount doesn't, so there their paths are rewritten too.
 
 use std::borrow::Cow;
 
@@ -48,6 +49,11 @@ pub fn rewrite(exchange: &Exchange, route: &Route, config: &EffectiveConfig, hea
     }
 }
 
+/// Whether browsers read this reference as an absolute path without a host. They drop tabs, and take `\` for `/`.
+fn is_path(url: &str) -> bool {
+    url.strip_prefix('/').is_some_and(|rest| !rest.starts_with(['/', '\\', '\t']))
+}
+
 /// The upstream's own addresses, and the one that the caller uses.
 struct Addresses<'a> {
     exchange: &'a Exchange,
@@ -81,6 +87,12 @@ impl<'a> Addresses<'a> {
 
     /// The URL as the caller reaches it, if it is the upstream's own.
     fn url(&self, url: &str) -> Option<String> {
+        let is_mount = self.config.path.as_ref().is_some_and(|rules| rules.is_mount);
+        if is_mount && is_path(url) {
+            let target = self.target(url);
+            // Without its prefix, `/base//other.example` would lead to another site.
+            return Some(if is_path(&target) { target } else { format!("/.{target}") });
+        }
         let (scheme, rest) = url.split_once("//")?;
         let scheme = match scheme {
             "" => None,
@@ -90,26 +102,37 @@ impl<'a> Addresses<'a> {
         let (authority, rest) = rest.split_at(end);
         // A URL without a scheme has that of the page.
         let origin = Origin::parse(&format!("{}://{authority}", scheme.unwrap_or(self.scheme.as_str())))?;
-        if !matches!(origin.scheme.as_str(), "http" | "https") || !self.is_own(&origin, authority) {
+        if !matches!(origin.scheme.as_str(), "http" | "https") {
             return None;
         }
-        let (path, rest) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
+        if self.is_callers_origin(&origin) {
+            return is_mount.then(|| format!("{}{}", &url[..url.len() - rest.len()], self.target(rest)));
+        }
+        self.is_own(&origin, authority).then(|| format!("{}://{}{}", self.scheme, self.authority, self.target(rest)))
+    }
+
+    /// What follows the authority in a URL of the upstream, with the caller's path.
+    fn target(&self, target: &str) -> String {
+        let (path, rest) = target.split_at(target.find(['?', '#']).unwrap_or(target.len()));
         let applied: Vec<_> = self.exchange.path_rules().collect();
         let path = applied.iter().rfold(path.to_owned(), |path, (rules, removed)| path::restore(&path, removed, rules));
-        Some(format!("{}://{}{path}{rest}", self.scheme, self.authority))
+        path + rest
+    }
+
+    fn is_callers_origin(&self, origin: &Origin) -> bool {
+        // https is the caller's too, even if the gateway sees only http: a load balancer may terminate TLS.
+        let port = Origin { port: self.exchange.request.port, ..origin.clone() }.effective_port();
+        self.is_callers(&origin.host)
+            && (origin.scheme == self.scheme.as_str() || origin.scheme == "https")
+            && origin.effective_port() == port
     }
 
     fn is_own(&self, origin: &Origin, authority: &str) -> bool {
-        // https is the caller's too, even if the gateway sees only http: a load balancer may terminate TLS.
-        let port = Origin { port: self.exchange.request.port, ..origin.clone() }.effective_port();
-        let is_callers = self.is_callers(&origin.host)
-            && (origin.scheme == self.scheme.as_str() || origin.scheme == "https")
-            && origin.effective_port() == port;
         let is_upstreams = |upstream: &Upstream| {
             *upstream.host == *origin.host.trim_matches(['[', ']']) && Some(upstream.port) == origin.effective_port()
         };
         let is_sent_host = |sent_host: &HeaderValue| sent_host.as_bytes().eq_ignore_ascii_case(authority.as_bytes());
-        !is_callers && (self.upstreams().any(is_upstreams) || self.sent_host.as_ref().is_some_and(is_sent_host))
+        self.upstreams().any(is_upstreams) || self.sent_host.as_ref().is_some_and(is_sent_host)
     }
 
     fn is_callers(&self, host: &str) -> bool {
@@ -137,8 +160,11 @@ impl<'a> Addresses<'a> {
                 "domain" if self.is_own_domain(value) => Some(format!(" Domain={}", self.exchange.request.host)),
                 "path" => {
                     let applied: Vec<_> = self.exchange.path_rules().collect();
-                    let path =
-                        applied.iter().rfold(value.to_owned(), |path, (rules, _)| path::restore(&path, "", rules));
+                    let path = applied.iter().rfold(value.to_owned(), |path, (rules, removed)| {
+                        // Browsers take a `__Host-` cookie only for `/`.
+                        let removed = if rules.is_mount && path != "/" { *removed } else { "" };
+                        path::restore(&path, removed, rules)
+                    });
                     (value.starts_with('/') && path != value).then(|| format!(" Path={path}"))
                 }
                 _ => None,

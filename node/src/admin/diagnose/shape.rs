@@ -47,7 +47,9 @@ fn strip_value(field: &str, value: &mut Value, kind: Kind) {
     match value {
         Value::String(_) if SHOWN.split(' ').any(|shown| shown == field) => {}
         // Even the host of a Notifier's webhook can be its credential.
-        Value::String(text) if kind == Kind::Service && field == "url" => *text = redact::origin(text),
+        Value::String(text) if kind == Kind::Service && matches!(field, "url" | "upstream") => {
+            *text = redact::origin(text)
+        }
         Value::String(text) => OMITTED.clone_into(text),
         Value::Bytes(bytes) => bytes.clear(),
         // Their keys are free texts too. This also empties free-form JSON, such as `attrs`.

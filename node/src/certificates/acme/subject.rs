@@ -3,8 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 
 use aws_lc_rs::digest::SHA256;
-use octelium_api::{Kind, Object, core::cluster_config::spec::Acme, name};
+use octelium_api::{Kind, Object, core::cluster_config::spec::Acme, long_form, name};
 use octelium_consensus::{State, state::keyspace};
+use octelium_control::certificates::configured;
 
 use super::schedule::usual_renewal;
 use crate::certificates::{certificate::Certificate, configured::ConfiguredCertificates, index::Index};
@@ -55,13 +56,15 @@ pub fn wanted(state: &State, acme: &Acme, certificates: &ConfiguredCertificates)
         }
     } else {
         add(&[domain]);
-        if acme.include_api {
-            add(&[&format!("{}.{domain}", name::API_NAMESPACE)]);
+        let api = Subject(format!("{}.{domain}", name::API_NAMESPACE));
+        // A node's flags have no `includeAPI`. Once the certificate exists, clients without a CA file depend on its renewal.
+        if acme.include_api || configured(state).is_none() || state.by_name(Kind::Secret, &api.secret()).is_some() {
+            add(&[&api.0]);
         }
     }
     for object in state.list(Kind::Service).map(|stored| &stored.object) {
         let is_public =
-            matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_public));
+            matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(long_form::is_public));
         if !is_public
             || octelium_api::route::is_service(object)
             || name::split_service(object.name()).1 == name::API_NAMESPACE

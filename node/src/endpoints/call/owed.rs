@@ -14,7 +14,7 @@ pub fn status(decision: &AccessDecision) -> Option<Status> {
         Gate::AuthenticationRequired => "this Session must show a second factor first: run `octeliumctl login`",
         Gate::RegistrationRequired => "this Session must register a second factor first: run `octeliumctl login`",
         Gate::DeviceNotActive => {
-            "this Session's Device isn't approved: an administrator does that with `octeliumctl update device NAME --approve`"
+            "this Session's Device isn't approved: an administrator does that with `octeliumctl approve device NAME`"
         }
         _ => return None,
     };

@@ -27,12 +27,7 @@ pub struct Account {
 impl Account {
     /// The names that it serves besides `NAME/*`.
     pub fn short_names(&self) -> &'static [&'static str] {
-        match self.provider.name.as_str() {
-            "openai" => &["gpt-*", "o3*", "o4*", "text-embedding-*"],
-            "anthropic" => &["claude-*"],
-            "gemini" => &["gemini-*"],
-            _ => &[],
-        }
+        octelium_api::compose::own_model_names(&self.provider.name)
     }
 
     pub fn host(&self) -> &str {

@@ -85,16 +85,16 @@ The MCP gateway listens on {url}, with a demo server. Give a client that URL and
     -H 'Content-Type: application/json' -d '{body}'
 
   # who spent what
-  octeliumctl usage get --by group,model
+  octeliumctl get usage --by group,model
 
-  # models, budget and access are in this file: change it, then apply it
-  octeliumctl apply {manifest}
+  # {manifest} shows how it was set up; without --dry-run, this raises the budget
+  octeliumctl set budget daily-budget spec.total=20 --dry-run
 "#,
             body = request(),
             manifest = manifest_file.display(),
         );
         if tools_url.is_some() {
-            commands += &format!("\n  # the tools that the key may use\n  octeliumctl mcp tools tools --as {AGENT}\n");
+            commands += &format!("\n  # the tools that the key may use\n  octeliumctl get tools tools --as {AGENT}\n");
         }
         Self { summary, commands }
     }

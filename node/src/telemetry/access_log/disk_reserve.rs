@@ -3,12 +3,11 @@
 use std::{
     fs,
     io::{self, Write},
-    os::unix::fs::MetadataExt,
+    os::{fd::AsFd, unix::fs::MetadataExt},
     path::PathBuf,
 };
 
 use octelium_records::reserve::Space;
-use rustix::fs::{FileType, fstat};
 
 use super::{Output, Sink};
 
@@ -27,10 +26,10 @@ impl DiskReserve {
         let device = match output {
             Output::Off => None,
             Output::File(path) => fs::metadata(path).ok().map(|found| found.dev()),
-            Output::Stdout => fstat(io::stdout())
-                .ok()
-                .filter(|found| FileType::from_raw_mode(found.st_mode) == FileType::RegularFile)
-                .map(|found| found.st_dev),
+            Output::Stdout => {
+                let found = io::stdout().as_fd().try_clone_to_owned().and_then(|copy| fs::File::from(copy).metadata());
+                found.ok().filter(fs::Metadata::is_file).map(|found| found.dev())
+            }
         };
         device.is_some() && device == fs::metadata(self.state()).ok().map(|found| found.dev())
     }

@@ -39,7 +39,7 @@ impl Sources {
             return Some("stopping");
         }
         if self.replica.state().key(&octelium_consensus::drained_key(self.replica.node_id())).is_some() {
-            return Some("drained: `octeliumctl cluster drain` took this node out of service");
+            return Some("drained: `octeliumctl drain node` took this node out of service");
         }
         if matches!(*self.majority.lock(), Majority::Lost { .. }) {
             return None;

@@ -6,8 +6,8 @@ cp ca.pem backed-up-ca.pem
 # before: ### To a bucket
 echo example | octeliumctl create secret bucket --file -
 
-# before: octeliumctl cluster status
-wait_until eval '[[ $(octeliumctl cluster status) == *"Backups: ok"* ]]'
+# before: octeliumctl get nodes
+wait_until eval '[[ $(octeliumctl get nodes) == *"Backups: ok"* ]]'
 octeliumctl restore /var/backups/octelium/backups/*.backup --passphrase-file passphrase --dry-run
 
 # before: ## Restore

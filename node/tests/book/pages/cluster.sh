@@ -8,8 +8,8 @@ clusterListen: 127.0.0.2:7443
 clusterAddress: node-b.example.com:7443
 END
 
-# after: octeliumctl cluster status
-wait_until eval '[ "$(octeliumctl cluster status | grep -c " voter ")" = 2 ]'
+# after: octeliumctl get nodes
+wait_until eval '[ "$(octeliumctl get nodes | grep -c " voter ")" = 2 ]'
 
 # before: # a.yaml
 stop quickstart

@@ -1,6 +1,6 @@
 start_ai_quickstart
 for port in 8081 8082; do background is_listening "python3 /repository/node/tests/book/model.py $port"; done
-shows() { [[ $(octeliumctl upstream get ai) == *$1* ]]; }
+shows() { [[ $(octeliumctl get upstreams ai) == *$1* ]]; }
 
 # after: ask "Good morning"
 for prompt in one two three four; do

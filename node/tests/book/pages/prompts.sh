@@ -1,3 +1,2 @@
 start_cluster
-echo not-a-real-key | octeliumctl create secret openai-key --file -
-resource Policy ai-users '{rules: [{effect: ALLOW, condition: {matchAny: true}}]}'
+resource Service ai '{mode: LLM, config: {llm: {providers: [{type: OPENAI, url: "http://127.0.0.1:8000"}], models: [{name: "gpt-*", targets: [{config: openai}]}]}}}'

@@ -35,8 +35,8 @@ async fn a_month_begins_at_local_midnight() {
     gateway.apply(&[with(gateway.service("ai", json!({ "plugins": [month] })), anonymous)]).await;
     let spend = async || gateway.call(chat("gpt-full").max(100).anonymous()).await;
 
-    // In February, Auckland is 13 hours ahead of UTC.
-    let year = Utc::now().year() + 1;
+    // In February, Auckland is 13 hours ahead of UTC. So its year also begins earlier.
+    let year = (Utc::now() + chrono::Days::new(1)).year() + 1;
     let midnight = (Utc.with_ymd_and_hms(year, 1, 31, 11, 0, 0).unwrap() - Utc::now()).num_seconds();
     shift(midnight - 600);
     assert_eq!(spend().await.status, 200);

@@ -34,7 +34,7 @@ async fn a_loaded_table_applies_until_a_valid_one_replaces_it() {
     let Some(ctl) = Ctl::new(&gateway).await else { return };
     let service = at_groq(&gateway, json!({ "plugins": [budget("day", json!({ "budget": "1" }))] }));
     assert_eq!(ctl.run_with("price load - --dry-run", &table(2e-6)).await, "Would load 1 entry\nNew prices: groq/ok\n");
-    assert!(refusal(&gateway, &service).await.contains("price load"));
+    assert!(refusal(&gateway, &service).await.contains("update prices"));
     ctl.run_with("price load -", &table(2e-6)).await;
     gateway.apply(&[service]).await;
     assert_eq!(cost(&gateway).await, 400);

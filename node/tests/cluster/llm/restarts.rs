@@ -263,7 +263,7 @@ async fn what_stays_held_after_a_reboot_is_announced_with_its_command() {
     assert_eq!(usage(&gateway, "ceiling").await.estimated_requests, 3);
     let refused = open(&gateway, "ceiling", 0, "gpt-ok", OUTPUT_MAX).await.finish().await;
     assert_eq!((refused.short(), refused.header("retry-after")), ((429, "BUDGET_HELD"), None));
-    assert!(refused.text().contains("`octeliumctl ratelimit release`"), "{}", refused.text());
+    assert!(refused.text().contains("`octeliumctl release ratelimits`"), "{}", refused.text());
 
     let Some(ctl) = Ctl::new(&gateway).await else { return };
     ctl.run(detail.split('`').nth(1).unwrap().trim_start_matches("octeliumctl ")).await;

@@ -281,7 +281,7 @@ async fn a_lead_sees_her_members_and_nothing_of_their_other_work() {
     office.visit_as(claims).await;
 
     let list = async |api: &Api, after: &str, limit: u32| {
-        let request = ListTeamMembersRequest { team: "help".into(), after: after.into(), limit };
+        let request = ListTeamMembersRequest { team: "help".into(), after: after.into(), limit, ..Default::default() };
         let members = api.control().list_team_members(request).await?.into_inner().members.into_iter();
         let lines =
             members.map(|it| format!("{} {} {} {}", &it.user[..3], it.roles.concat(), it.groups.concat(), it.standing));

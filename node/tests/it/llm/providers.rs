@@ -36,6 +36,7 @@ pub(super) fn service(llm: Value) -> Value {
 async fn the_manual_and_the_schema_have_every_provider_and_their_manifests_apply() {
     let gateway = Gateway::start().await;
     gateway.apply(&["azure-key", "google-key", "groq-key", "vllm-key"].map(|name| secret(name, "key"))).await;
+    gateway.apply(&[resource("Group", "ai-users", json!({}))]).await;
     let blocks = PAGE.split("```yaml\n").skip(1).map(|block| block.split("```").next().unwrap());
     let indented =
         |(block, indent): (&'static str, usize)| block.lines().map(move |line| " ".repeat(indent) + line + "\n");

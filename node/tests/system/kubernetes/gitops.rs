@@ -53,6 +53,22 @@ async fn a_service_follows_its_object() {
 }
 
 #[tokio::test]
+async fn a_short_service_keeps_its_empty_allow() {
+    let Some(gateway) = Gateway::shared().await else { return };
+    let short = |name, allow: Value| {
+        let routes = json!([{ "path": "/admin", "allow": allow }]);
+        let spec = json!({ "upstream": "http://127.0.0.1:9/api", "allow": { "users": ["root"] }, "routes": routes });
+        object("Service", name, spec)
+    };
+    gateway.apply(&[short("short", json!({})), short("unfinished", Value::Null)]).await;
+    gateway.ready("service/short").await;
+    let stored = gateway.api.core().get_service(by_name("short")).await.unwrap().into_inner();
+    assert_eq!(stored.spec.unwrap().routes[0].allow, Some(Default::default()));
+    assert_eq!(gateway.call("short").await, 401);
+    gateway.reports("service/unfinished", "Invalid", "spec.routes[0].allow").await;
+}
+
+#[tokio::test]
 async fn the_examples_apply_with_an_api_version() {
     let Some(gateway) = Gateway::shared().await else { return };
     gateway.apply(&[kubernetes_secret("keys", "value")]).await;

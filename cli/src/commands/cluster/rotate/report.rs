@@ -1,4 +1,4 @@
-//! What `cluster rotate` says.
+//! What `rotate cluster` says.
 
 use std::{fmt::Write, path::Path, time::SystemTime};
 

@@ -14,7 +14,7 @@ const REMEDIES: &[(&str, &str)] = &[
     ("*cost_per* *_cost", "load further rates with `llm.prices`"),
     ("cache cache_params cache_responses caching*", "add a `semanticCache` plugin"),
     ("*guardrail*", "add a `guardrail` plugin"),
-    ("*spend_logs*", "`octeliumctl usage get` shows who spent what"),
+    ("*spend_logs*", "`octeliumctl get usage` shows who spent what"),
     ("*callback* alert* langfuse_* otel*", "use the access log, metrics or OpenTelemetry"),
     ("set_verbose json_logs log_level", "logging is a setting of the node"),
     ("access_groups allowed_* team_id *team_settings", "write a Policy"),

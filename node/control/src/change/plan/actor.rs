@@ -37,6 +37,8 @@ pub struct Actor {
     /// Whether it is the controller of Kubernetes' routes.
     pub writes_routes: bool,
     pub author: Author,
+    /// What a caller says that it calls with, such as `the console`. It is only shown.
+    pub means: String,
 }
 
 impl Actor {

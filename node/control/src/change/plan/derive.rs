@@ -3,6 +3,7 @@
 use octelium_api::{
     Kind, Object,
     core::{self, service},
+    long_form,
     meta::ObjectReference,
     name,
 };
@@ -60,7 +61,7 @@ impl Plan {
         let full = service.metadata.as_ref().map(|metadata| metadata.name.clone()).unwrap_or_default();
         let (_, namespace) = name::split_service(&full);
         let hosts = name::hosts(&full, &self.domain);
-        let spec = service.spec.clone().unwrap_or_default();
+        let spec = service.spec.as_ref().map(long_form::written_out).unwrap_or_default();
         let status = service.status.get_or_insert_default();
         status.namespace_ref = self.by_name(Kind::Namespace, namespace).map(lasting_reference);
         status.region_ref = self.by_name(Kind::Region, name::DEFAULT_REGION).map(lasting_reference);

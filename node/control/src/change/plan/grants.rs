@@ -2,6 +2,8 @@
 //!
 //! None of this needs the actor's rights or an owner's consent: it only takes away, and must never hold up a deletion.
 
+use std::collections::HashMap;
+
 use octelium_api::{
     Kind, Object,
     grants::{self, Grant, Grantee},
@@ -35,15 +37,31 @@ impl Plan {
         Some((Kind::Namespace, self.team(chosen_team(key)?)?.uid.to_owned()))
     }
 
-    /// Removes the Users and Services that this change deletes from all grants, even from those of its own documents.
+    /// The Users with their addresses, Groups, Services and teams that end with this change.
+    fn ended_grantees(&self) -> HashMap<Grantee, Id> {
+        let mut ended = self.deleted_names();
+        ended.retain(|(kind, _), _| matches!(kind, Kind::User | Kind::Group | Kind::Service));
+        for id @ (kind, uid) in &self.order {
+            let name = match (self.state.get(*kind, uid).map(|stored| &stored.object), self.get(*kind, uid)) {
+                (Some(Object::User(user)), None) => user.spec.as_ref().map(|spec| spec.email.as_str()),
+                (Some(before), after) if after.and_then(Team::of).is_none() => Team::of(before).map(|team| team.name),
+                _ => None,
+            };
+            ended.extend(name.map(|name| ((*kind, name.to_owned()), id.clone())));
+        }
+        ended
+    }
+
+    /// Removes those from all grants, even from the grants of this change's own documents.
     pub(super) fn end_grants(&mut self, warnings: &mut Warnings) {
-        let mut deleted = self.deleted_names();
-        deleted.retain(|(kind, _), _| matches!(kind, Kind::User | Kind::Service));
+        let deleted = self.ended_grantees();
         if deleted.is_empty() {
             return;
         }
         let mut amended = Vec::new();
-        for holder in self.list(Kind::Namespace).chain(self.list(Kind::Budget)) {
+        let has_callers = deleted.keys().any(|(kind, _)| *kind != Kind::Service);
+        let services = self.list(Kind::Service).take_while(|_| has_callers);
+        for holder in self.list(Kind::Namespace).chain(self.list(Kind::Budget)).chain(services) {
             let mut grantees = Vec::new();
             for Grant { list, grantee } in grants::of(holder) {
                 let Some(id) = deleted.get(&grantee) else { continue };

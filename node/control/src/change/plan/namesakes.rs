@@ -90,8 +90,10 @@ impl Plan {
     }
 
     fn warn_of_waiting_grants(&self, created: &[&Object], warn: &mut impl FnMut(&Object, String)) {
-        let created = by_name(created, &[Kind::User, Kind::Service]);
+        let created = by_name(created, &[Kind::User, Kind::Group, Kind::Namespace, Kind::Service]);
+        let has_callers = created.keys().any(|(kind, _)| *kind != Kind::Service);
         let kinds = [Kind::Namespace, Kind::Budget].into_iter().filter(|_| !created.is_empty());
+        let kinds = kinds.chain(has_callers.then_some(Kind::Service));
         for holder in kinds.flat_map(|kind| self.stored_in_sight(kind)) {
             let mut waiting = grants::of(holder);
             waiting.retain(|grant| created.contains_key(&grant.grantee));

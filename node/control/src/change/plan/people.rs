@@ -11,7 +11,7 @@ use octelium_api::{
         identity_provider::{spec, status},
         user::status::link::Origin,
     },
-    login, name,
+    login, long_form, name,
 };
 
 use super::{Id, Plan, Put, Step, key::is_personal};
@@ -164,7 +164,7 @@ impl Plan {
     pub(super) fn check_portal(&self, found: &mut Vec<Violation>) {
         let takes_host = |object: &Object| {
             matches!(object, Object::Service(service) if object.name() == ROOT_SERVICE
-                && service.spec.as_ref().is_some_and(|spec| spec.is_public))
+                && service.spec.as_ref().is_some_and(long_form::is_public))
         };
         let offers_login = |object: &Object| match object {
             Object::IdentityProvider(provider) => login::offered(provider).is_some(),

@@ -5,7 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, Object, control::Revision, name};
+use octelium_api::{
+    Kind, Object,
+    control::{Removal, Revision},
+    name,
+};
 use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write, state::budgets::Carry};
 use octelium_tokens::seal;
 use uuid::Uuid;
@@ -44,6 +48,8 @@ pub struct Proposal {
     pub requires: Vec<Requirement>,
     /// Every resource of the plan.
     pub touched: HashMap<Id, Touched>,
+    /// What manifests from files remove of other writers.
+    pub removals: HashMap<Id, Vec<Removal>>,
     /// What [`crate::change::revision::describe::describe`] begins with.
     pub revision: Revision,
     /// The team in whose history it is kept, so that no team can push out another's revisions or the administrators'.
@@ -90,9 +96,11 @@ impl Plan {
         let mut of_names = Warnings::new();
         self.delete_keys_of_teams(&mut of_names);
         self.delete_budgets_of_keys();
+        self.delete_users_of_keys();
         self.derive();
         self.follow_credentials();
-        let requires = self.validate();
+        let mut requires = self.validate();
+        requires.extend(self.check_allows(&mut of_names));
         self.check_prices(sealing);
         let of_documents = self.check_configs(sealing);
         self.checked()?;
@@ -149,6 +157,7 @@ impl Plan {
         if !self.is_restore {
             accidental::warn(&self.state, &mut proposal, self.now, &self.domain);
         }
+        self.attribute(&mut proposal, sealing);
         proposal.writes.append(&mut self.keys);
         Ok(proposal)
     }

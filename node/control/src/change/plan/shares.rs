@@ -81,6 +81,7 @@ impl Plan {
             let ctx = Context {
                 user: Some(&caller.user),
                 groups: Some(&caller.groups),
+                teams: Some(&caller.team_names),
                 service: Some(&of_service),
                 namespace: Some(&of_namespace),
                 ..Context::new(self.now.unix_nanos())
@@ -102,7 +103,10 @@ impl Plan {
             Object::Policy(policy) => policy.spec.as_ref(),
             _ => None,
         });
-        let specs = named.chain(service.inline_policies().iter().filter_map(|policy| policy.spec.as_ref()));
+        let written = if let Object::Service(resource) = service { resource.spec.as_ref() } else { None };
+        let of_allows = written.map(octelium_api::allow::policies).unwrap_or_default();
+        let specs =
+            named.chain(service.inline_policies().iter().chain(&of_allows).filter_map(|policy| policy.spec.as_ref()));
         specs.filter_map(|spec| Policy::compile(spec, Origin::BuiltIn(String::new()), "spec").ok()).collect()
     }
 }

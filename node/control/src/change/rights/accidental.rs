@@ -30,8 +30,9 @@ use crate::change::{
     plan::{is_system, key},
 };
 
-pub const ADVICE: &str = "attach the rule to its Services instead, or set `spec.authorization.explicitAdministrators` \
-                          in the ClusterConfig; administrators need a Policy such as `octelium-api-full-access`";
+pub const ADVICE: &str = "attach the rule to its Services instead, or run \
+                          `octeliumctl set clusterconfig spec.authorization.explicitAdministrators=true`; \
+                          administrators need a Policy such as `octelium-api-full-access`";
 /// The kinds of [`Search::holders`].
 pub const HOLDERS: [Kind; 4] = [Kind::User, Kind::Credential, Kind::Device, Kind::Session];
 /// What can differ between one User's calls of one method.

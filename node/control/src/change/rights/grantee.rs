@@ -6,17 +6,18 @@ use octelium_actors::{
     context_of, login,
     policies::PolicyCache,
     router::Route,
-    subject::{Resource, ResourceList},
+    subject::{Resource, ResourceList, team_names},
 };
 use octelium_api::{Kind, Object};
 use octelium_consensus::{State, Stored};
-use octelium_policy::{Context, Policy};
+use octelium_policy::{Context, Policy, Value};
 
 use crate::change::clock::Now;
 
 pub(super) struct Grantee {
     user: Resource,
     groups: ResourceList,
+    teams: Value,
     /// Those of the User and its Groups.
     pub policies: Vec<Arc<Policy>>,
 }
@@ -40,10 +41,16 @@ impl Grantee {
         let names = spec.into_iter().flat_map(|spec| &spec.groups);
         let groups: Vec<_> = names.filter_map(|name| state.by_name(Kind::Group, name)).cloned().collect();
         let policies = groups.iter().chain([&user]).flat_map(|it| policies_on(state, cache, &it.object)).collect();
-        Self { user: Resource::new(user), groups: ResourceList::new(groups), policies }
+        let teams = team_names(state.memberships(user.object.name(), spec.map_or(&[][..], |spec| &spec.groups)));
+        Self { user: Resource::new(user), groups: ResourceList::new(groups), teams, policies }
     }
 
     pub fn context<'a>(&'a self, api: &'a Route, now: Now) -> Context<'a> {
-        Context { user: Some(&self.user), groups: Some(&self.groups), ..context_of(api, None, None, now.unix_nanos()) }
+        Context {
+            user: Some(&self.user),
+            groups: Some(&self.groups),
+            teams: Some(&self.teams),
+            ..context_of(api, None, None, now.unix_nanos())
+        }
     }
 }

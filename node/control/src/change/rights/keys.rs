@@ -78,6 +78,7 @@ fn escaped_later(state: &State, team: &str, sessions: [&SessionEntry; 2], now_un
             session: Some(&session.session),
             user: Some(&session.user.user),
             groups: Some(&session.user.groups),
+            teams: Some(&session.user.team_names),
             device: session.device.as_ref().map(|it| &it.device as &dyn Subject),
             service: Some(&service),
             namespace: Some(&namespace),

@@ -1,5 +1,7 @@
 //! Reads a backup, and makes the changes that lead to its configuration.
 
+mod quickstart;
+
 use std::{collections::HashSet, fs::File, io::Read, str::FromStr, sync::Arc, time::Duration};
 
 use octelium_api::{
@@ -64,6 +66,30 @@ pub struct Upload {
     dry_run: bool,
     prune: bool,
     allows_lockout: bool,
+    /// Who becomes one, if a quickstart moves to this cluster.
+    administrator: String,
+}
+
+/// Which cluster a backup must be of.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Origin {
+    #[default]
+    SameDomain,
+    Quickstart,
+}
+
+impl Origin {
+    fn check(self, here: &str, there: &str) -> Result<(), Rejection> {
+        let remedy = match self {
+            Self::SameDomain if here == there => return Ok(()),
+            Self::SameDomain if there == quickstart::DOMAIN => "add `--from-quickstart --admin NAME`",
+            Self::SameDomain => "use `export` and `apply`",
+            Self::Quickstart if here == quickstart::DOMAIN => "unset OCTELIUM_HOME, and log in to the server",
+            Self::Quickstart if there == quickstart::DOMAIN => return Ok(()),
+            Self::Quickstart => "`--from-quickstart` takes only a quickstart's",
+        };
+        Err(damaged(format!("the backup is of the cluster at `{there}`, this one is at `{here}`: {remedy}")))
+    }
 }
 
 impl Upload {
@@ -79,11 +105,16 @@ impl Upload {
         };
         let passphrase = Zeroizing::new(begin.passphrase);
         check(&passphrase)?;
+        let origin = match (begin.from_quickstart, begin.administrator.is_empty()) {
+            (false, true) => Origin::SameDomain,
+            (true, false) if !begin.prune => Origin::Quickstart,
+            _ => return Err(Rejection::at("fromQuickstart", "goes with `administrator`, and without `prune`").into()),
+        };
         // Stretching the passphrase, opening and compiling take their time; other calls go on meanwhile.
         let (sender, mut receiver) = mpsc::channel(4);
         let reading = tokio::task::spawn_blocking({
             let inner = inner.clone();
-            move || Contents::read(&inner, passphrase, std::iter::from_fn(|| receiver.blocking_recv().map(Ok)))
+            move || Contents::read(&inner, origin, passphrase, std::iter::from_fn(|| receiver.blocking_recv().map(Ok)))
         });
         let mut received = 0;
         loop {
@@ -107,7 +138,13 @@ impl Upload {
         }
         drop(sender);
         let contents = reading.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
-        Ok(Self { contents, dry_run: begin.dry_run, prune: begin.prune, allows_lockout: begin.allow_lockout })
+        Ok(Self {
+            contents,
+            dry_run: begin.dry_run,
+            prune: begin.prune,
+            allows_lockout: begin.allow_lockout,
+            administrator: begin.administrator,
+        })
     }
 }
 
@@ -124,9 +161,11 @@ impl Control {
             let mut part = Vec::new();
             (&file).take(PART_BYTES).read_to_end(&mut part).map(|length| (length > 0).then_some(part)).transpose()
         });
-        let reading = tokio::task::spawn_blocking(move || Contents::read(&inner, passphrase, parts));
+        let reading =
+            tokio::task::spawn_blocking(move || Contents::read(&inner, Origin::SameDomain, passphrase, parts));
         let contents = reading.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
-        let upload = Upload { contents, dry_run: false, prune: false, allows_lockout: true };
+        let upload =
+            Upload { contents, dry_run: false, prune: false, allows_lockout: true, administrator: String::new() };
         let actor = Actor { operation: "found".to_owned(), ..Actor::default() };
         Ok(restore(&self.inner, &actor, upload).await?.warnings)
     }
@@ -139,7 +178,7 @@ impl Control {
 /// What that restore would be refused for.
 pub fn rehearse(inner: &Inner, passphrase: &[u8], file: &[u8]) -> Result<(), Rejection> {
     let parts = file.chunks(PART_BYTES as usize).map(|part| Ok(part.to_vec()));
-    let contents = Contents::read(inner, Zeroizing::new(passphrase.to_vec()), parts)?;
+    let contents = Contents::read(inner, Origin::SameDomain, Zeroizing::new(passphrase.to_vec()), parts)?;
     let (store, actor) = (&inner.store, Actor::default());
     let mut first = store.plan_over(Arc::default(), &actor);
     bootstrap::built_ins(&mut first, &store.domain)?;
@@ -155,6 +194,7 @@ fn damaged(error: impl ToString) -> Rejection {
 
 #[derive(Default)]
 struct Contents {
+    origin: Origin,
     head: Head,
     documents: Vec<Document>,
     keys: Vec<(String, Zeroizing<Vec<u8>>)>,
@@ -168,12 +208,13 @@ struct Contents {
 impl Contents {
     fn read(
         inner: &Inner,
+        origin: Origin,
         passphrase: Zeroizing<Vec<u8>>,
         parts: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     ) -> Result<Self, Rejection> {
         let mut opener = file::Opener::new(passphrase);
         let mut plain = Zeroizing::new(Vec::new());
-        let mut contents = Self::default();
+        let mut contents = Self { origin, ..Self::default() };
         for part in parts {
             opener.write(&part.map_err(damaged)?, &mut plain).map_err(damaged)?;
             contents.take(&mut plain, inner)?;
@@ -184,9 +225,13 @@ impl Contents {
             return Err(damaged("its last record is missing"));
         }
         contents.documents.retain(|document| is_kept(&document.whole, inner.store.now()));
-        let teams = plan::teams_among(contents.documents.iter().map(|document| &document.whole));
-        contents.documents.sort_by_key(|document| document.place(&teams));
+        contents.sort();
         Ok(contents)
+    }
+
+    fn sort(&mut self) {
+        let teams = plan::teams_among(self.documents.iter().map(|document| &document.whole));
+        self.documents.sort_by_key(|document| document.place(&teams));
     }
 
     /// Takes all complete records out of `plain`.
@@ -215,12 +260,7 @@ impl Contents {
     fn add(&mut self, content: Option<Content>, inner: &Inner) -> Result<(), Rejection> {
         match content {
             Some(Content::Head(head)) if self.records == 0 => {
-                let (here, there) = (&*inner.store.domain, &head.domain);
-                if here != there {
-                    return Err(damaged(format!(
-                        "the backup is of the cluster at `{there}`, this one is at `{here}`: use `export` and `apply`"
-                    )));
-                }
+                self.origin.check(&inner.store.domain, &head.domain)?;
                 self.head = head;
             }
             Some(_) if self.records == 0 => return Err(damaged("its first record is missing")),
@@ -287,7 +327,8 @@ impl Document {
 /// Makes the configuration what the backup says. Everything is checked before anything is changed; a large one takes several
 /// changes, and one that was interrupted can be made again.
 pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Result<RestoreBackupResponse, Status> {
-    let Upload { contents, dry_run, prune, allows_lockout } = upload;
+    let Upload { mut contents, dry_run, prune, allows_lockout, administrator } = upload;
+    let is_move = contents.origin == Origin::Quickstart;
     let actor = &Actor { allows_lockout: actor.allows_lockout || allows_lockout, ..actor.clone() };
     // A restore that finds nothing to do must find so in the newest state.
     inner.store.catch_up().await?;
@@ -296,6 +337,10 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     // Validating a large backup takes time; other calls go on meanwhile.
     let checked = tokio::task::spawn_blocking(move || {
         let mut whole = opening.store.plan(&planner);
+        let steps = match is_move {
+            true => quickstart::convert(&mut contents, &whole, &opening.store.domain, &administrator)?,
+            false => Vec::new(),
+        };
         let knows_keys = is_same_cluster(&whole, &contents, &opening);
         let mut left_alone = left_to_kubernetes(&whole, &contents.documents);
         let own_ca = callers_ca::text(whole.state(), &opening.store.sealing, CA_KEY);
@@ -310,9 +355,9 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
             remove_others(&mut whole, &contents.documents, &KINDS, usize::MAX);
         }
         let proposal = whole.into_proposal(&opening.store.sealing)?;
-        Ok::<_, Rejection>((contents, proposal, knows_keys, left_alone))
+        Ok::<_, Rejection>((contents, proposal, knows_keys, left_alone, steps))
     });
-    let (contents, proposal, knows_keys, left_alone) =
+    let (contents, proposal, knows_keys, left_alone, steps) =
         checked.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
     upgrade::check_restore(&inner.store.replica, &proposal.writes).await?;
     contents.ledger.check(inner, &contents.head).await?;
@@ -322,9 +367,9 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
         ..RestoreBackupResponse::default()
     };
     count(&proposal, &mut answer);
-    answer.warnings = lost_tokens(&proposal);
+    answer.warnings = if is_move { steps } else { lost_tokens(&proposal) };
     answer.warnings.extend(left_alone);
-    answer.warnings.extend(IN_A_NEW_CLUSTER.iter().filter(|_| !knows_keys).map(|step| (*step).to_owned()));
+    answer.warnings.extend(IN_A_NEW_CLUSTER.iter().filter(|_| !knows_keys && !is_move).map(|step| (*step).to_owned()));
     if dry_run {
         answer.results = results(&proposal);
         return Ok(answer);
@@ -461,7 +506,7 @@ fn remove_others(plan: &mut Plan, documents: &[Document], kinds: &[Kind], at_onc
 
 /// Keys that came in the middle of a rotation would outlast it.
 fn check_no_rotation(state: &octelium_consensus::State) -> Result<(), Rejection> {
-    let message = "keys are being rotated; restore once `octeliumctl cluster rotate --status` shows the end";
+    let message = "keys are being rotated; restore once `octeliumctl rotate cluster --status` shows the end";
     match crate::cluster::key_rotation::is_under_way(state) {
         true => Err(Rejection::new(tonic::Code::FailedPrecondition, message)),
         false => Ok(()),
@@ -477,7 +522,7 @@ fn put_keys(plan: &mut Plan, contents: &Contents, prune: bool, inner: &Inner) ->
         plan.delete_keys(keyspace::PRICES, is_missing);
     }
     // The predecessors of another CA would go on signing.
-    if !is_same_cluster(plan, contents, inner) {
+    if contents.origin == Origin::SameDomain && !is_same_cluster(plan, contents, inner) {
         plan.delete_keys(callers_ca::FORMER_PREFIX, is_missing);
     }
     let mut has_new_keys = false;
@@ -534,7 +579,7 @@ fn results(proposal: &Proposal) -> Vec<ChangeResult> {
             operation: operation.into(),
             before: encoded(before),
             after: encoded(touched.after.as_ref()),
-            warnings: Vec::new(),
+            ..ChangeResult::default()
         }
     });
     result.collect()

@@ -41,7 +41,7 @@ pub fn list(state: &State, record: &Record) -> Vec<Exposed> {
         rows.push(row("Secret", secret, &advice));
     }
     if state.key_names(user_token::PREFIX).next().is_some() {
-        rows.push(row("Connection", "*", "have the providers revoke them: `octeliumctl connection delete SERVICE`"));
+        rows.push(row("Connection", "*", "have the providers revoke them: `octeliumctl delete connections SERVICE`"));
     }
     for object in old(Kind::Authenticator).chain(old(Kind::Credential)) {
         let advice = match object {

@@ -20,7 +20,7 @@ use crate::Inner;
 /// The text of the new sealing key may follow.
 const QUESTION: &[u8; 16] = b"rotation of keys";
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
-const AWAY: &str = "start it, or take it out with `octeliumctl cluster remove`";
+const AWAY: &str = "start it, or take it out with `octeliumctl delete node`";
 
 /// How far this node is.
 #[derive(Default)]
@@ -72,7 +72,7 @@ pub async fn run(inner: &Inner, authorities: &Arc<dyn Authorities>) {
 async fn do_step(inner: &Inner, authorities: &Arc<dyn Authorities>, state: Arc<State>) -> Result<(), String> {
     let (store, index) = (&inner.store, state.index());
     let record = Record::read(&state, &store.sealing);
-    let record = record.ok_or("it lacks the sealing key: take it out with `octeliumctl cluster remove`")?;
+    let record = record.ok_or("it lacks the sealing key: take it out with `octeliumctl delete node`")?;
     drop(state);
     let (step, sealing, authorities) = (record.step(), store.sealing.clone(), authorities.clone());
     let storing = tokio::task::spawn_blocking(move || {
@@ -126,7 +126,7 @@ pub async fn visit(inner: &Inner, record: &Record, member: &Member) -> Result<Re
     if record.is_compromised && record.nodes.get(&member.id) != Some(&member.address) {
         return Err(
             "it wasn't at this address when the rotation started, so it gets no key: move it back, or take it \
-                    out with `octeliumctl cluster remove`"
+                    out with `octeliumctl delete node`"
                 .to_owned(),
         );
     }

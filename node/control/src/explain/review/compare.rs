@@ -100,6 +100,7 @@ fn is_same_holder([before, after]: &[Compiled; 2], name: &str, touches_ways: boo
     let Some((old, new)) = before.users.user(name).zip(after.users.user(name)) else { return false };
     (old.resource(), old.standing) == (new.resource(), new.standing)
         && are_same(old.groups.stored(), new.groups.stored())
+        && old.team_names == new.team_names
         && are_same(&old.policies, &new.policies)
         && !(touches_ways && ways::resources(before, old).chain(ways::resources(after, new)).next().is_some())
 }

@@ -1,7 +1,7 @@
 //! Writes an [`Outlook`] as the names of its rules and one condition. As in `why`, a rule that the reader may not get is only named.
 
 use octelium_api::{
-    Kind,
+    Kind, allow,
     core::{Condition, condition},
     name::canonical_service,
     team::Team,
@@ -135,6 +135,7 @@ fn holds(step: &Step<'_>) -> Formula {
 fn name(step: &Step<'_>) -> String {
     let policy = match &**step.policy.origin() {
         Origin::Named(policy) => format!("Policy {}", policy.name),
+        Origin::Inline { name, .. } if allow::is_field(name) => return format!("the Service's {name}"),
         Origin::Inline { owner, name } => {
             let policy = if name.is_empty() { "policy".to_owned() } else { format!("policy {name}") };
             match owner.kind.as_str() {

@@ -48,7 +48,9 @@ pub(super) fn waiting(all: &Explanation, rule: Option<&ExplainedRule>) -> Words 
     };
     let advice = match all.approval_id.as_str() {
         "" => "Send it, pass on the link in the response, and repeat the same request once it is approved.".to_owned(),
-        id => format!("See where it stands with `octeliumctl approval show {id}`, and repeat it once it is approved."),
+        id => {
+            format!("See where it stands with `octeliumctl describe approval {id}`, and repeat it once it is approved.")
+        }
     };
     let summary = format!("{} allows it only with the approval of {who}{more}.", the_rule(rule));
     (Verdict::NeedsApproval, Cause::Approval, summary, advice)
@@ -70,7 +72,7 @@ pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&ExplainedRule>
         Code::ApprovalRejected => (
             Verdict::Denied,
             "and a person has rejected it",
-            format!("See who and why with `octeliumctl approval show {}`.", all.approval_id),
+            format!("See who and why with `octeliumctl describe approval {}`.", all.approval_id),
         ),
         Code::ApprovalUnavailable => (
             Verdict::Denied,
@@ -80,7 +82,8 @@ pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&ExplainedRule>
         Code::ApprovalLimit => (
             Verdict::Refused,
             "but too many requests are waiting for one",
-            "Have some of them approved or rejected, or wait until they expire: `octeliumctl approval`.".to_owned(),
+            "Have some of them approved or rejected, or wait until they expire: `octeliumctl get approvals`."
+                .to_owned(),
         ),
         _ => return None,
     };

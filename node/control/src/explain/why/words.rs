@@ -1,7 +1,9 @@
 //! Says what has decided a request, and what to do about it.
 
+use octelium_api::allow;
 use octelium_api::control::{
     ExplainedRule, Explanation,
+    explained_rule::Outcome,
     explanation::{Cause, Verdict},
 };
 use octelium_http::Code;
@@ -16,7 +18,7 @@ const GATES: [(&str, &str, &str); 11] = [
     (
         "SESSION_NOT_ACTIVE",
         "The Session waits for approval, or was rejected.",
-        "Set its `spec.state` to `ACTIVE`: `octeliumctl edit session SESSION`.",
+        "Approve it: `octeliumctl set session SESSION spec.state=ACTIVE`.",
     ),
     ("SESSION_LOCKED", "The Session is locked.", "Lift the lock with `octeliumctl unlock session SESSION`."),
     (
@@ -43,7 +45,7 @@ const GATES: [(&str, &str, &str); 11] = [
     (
         "DEVICE_NOT_ACTIVE",
         "The Session's Device waits for approval, or was rejected.",
-        "Approve it with `octeliumctl update device NAME --approve`.",
+        "Approve it with `octeliumctl approve device NAME`.",
     ),
     ("DEVICE_LOCKED", "The Session's Device is locked.", "Lift the lock with `octeliumctl unlock device NAME`."),
     (
@@ -128,6 +130,7 @@ fn is_of_sharing(rule: &ExplainedRule) -> bool {
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
 pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
     match rule {
+        Some(rule) if allow::is_field(&rule.name) => format!("`{}` of {}", rule.name, rule.policy),
         Some(rule) if !rule.name.is_empty() => format!("The rule `{}` of {}", rule.name, rule.policy),
         Some(rule) => format!("A rule of {}", rule.policy),
         None => "A rule".to_owned(),
@@ -164,6 +167,12 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
                 format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),
             )
         }
+        ("POLICY_MATCH", Some(rule)) if allow::is_field(&rule.name) && error.is_empty() => {
+            not_listed(rule, "and so denies it")
+        }
+        ("NO_POLICY_MATCH", None) if let Some(rule) = all.rules.iter().find(|rule| is_unmatched_allow(rule)) => {
+            not_listed(rule, "and no other rule allows it")
+        }
         ("POLICY_BUDGET", _) => (
             "The rules cost too much to evaluate.".to_owned(),
             "Make the last rule that was asked, or those before it, cheaper.".to_owned(),
@@ -193,6 +202,20 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
         (_, None) => (format!("{subject} denies it."), "Ask an administrator.".to_owned()),
     };
     (Verdict::Denied, Cause::Policy, summary, advice)
+}
+
+fn is_unmatched_allow(rule: &ExplainedRule) -> bool {
+    rule.name == allow::OF_SERVICE && rule.outcome() == Outcome::NotMatched
+}
+
+/// The summary and the advice for a caller whom an `allow` leaves out.
+fn not_listed(ExplainedRule { name, policy, resource, .. }: &ExplainedRule, consequence: &str) -> (String, String) {
+    (
+        format!("`{name}` of {policy} doesn't list the caller, {consequence}."),
+        format!(
+            "If it should pass, add the User or one of its Groups to `{name}`: `octeliumctl edit service {resource}`."
+        ),
+    )
 }
 
 /// An allowed request for which the gateway has no error of its own.
@@ -240,7 +263,7 @@ fn of_tool(all: &Explanation, code: Code, (service, id): (&str, &str)) -> Words 
 fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
     let Explanation { plugin, service, .. } = all;
     let the = |kind: &str| if plugin.is_empty() { format!("A {kind}") } else { format!("The {kind} `{plugin}`") };
-    let counters = format!("`octeliumctl ratelimit get {service}`");
+    let counters = format!("`octeliumctl get ratelimits {service}`");
     let (sentence, edit) =
         (code.sentence().replace("SERVICE", service), format!("`octeliumctl edit service {service}`"));
     let see = || format!("The manual explains `{}` on its page of errors.", code.text());

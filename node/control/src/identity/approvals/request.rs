@@ -49,7 +49,7 @@ const ALL_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     #[error(
-        "your User has too many requests that wait for approval or were rejected; have some decided (`octeliumctl approval` lists them), \
+        "your User has too many requests that wait for approval or were rejected; have some decided (`octeliumctl get approvals` lists them), \
          or wait until they expire"
     )]
     UserLimit,

@@ -2,18 +2,24 @@
 
 use std::sync::Arc;
 
-use octelium_actors::sessions::{SessionEntry, gate};
+use octelium_actors::{
+    router::Route,
+    sessions::{SessionEntry, gate},
+};
 use octelium_api::{
     Kind, Object,
     control::{self, SummarizeUsageRequest},
-    core::{Service, Session},
+    core::Session,
 };
 use uuid::Uuid;
 
 use super::{Allowance, Holder, Logins, Reason, Refusal, budgets::Moment};
 use crate::{
     change::plan::key,
-    identity::{auth::session, caller_view::CallerView},
+    identity::{
+        auth::session,
+        caller_view::{CallerView, route},
+    },
     reports::usage,
 };
 
@@ -29,11 +35,11 @@ pub struct Usage {
 
 impl Logins {
     /// The Services that some request of the Session could reach.
-    pub async fn services(&self, session: &Arc<SessionEntry>) -> Result<Vec<Service>, Refusal> {
+    pub async fn services(&self, session: &Arc<SessionEntry>) -> Result<Vec<Arc<Route>>, Refusal> {
         let view = CallerView::of(&self.0, session.clone());
-        let listing = self
-            .0
-            .one_listing(move || view.services().filter_map(|stored| stored.object.clone().try_into().ok()).collect());
+        let listing = self.0.one_listing(move || {
+            view.services().filter_map(|stored| route(&view.routes, stored.object.name()).cloned()).collect()
+        });
         listing.await.map_err(|status| Reason::Unavailable.because(status.message()))
     }
 

@@ -9,9 +9,7 @@ pub fn of(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Service => (
             "A Service is an API, model, tool or application behind the gateway.",
-            "spec:\n  mode: HTTP\n  isPublic: true\n  config:\n    upstream:\n      url: http://127.0.0.1:8000\n  authorization:\n    \
-             inlinePolicies:\n    - spec:\n        rules:\n        - effect: ALLOW\n          condition:\n            \
-             match: '\"developers\" in ctx.user.spec.groups'\n",
+            "spec:\n  upstream: http://127.0.0.1:8000\n  allow:\n    users: [my-user.TEAM]   # or groups, or teams\n",
         ),
         Kind::Policy => (
             "A Policy has rules that allow or deny requests. Services, Users and Groups name the Policies that apply to them.",

@@ -1,61 +1,52 @@
 //! The fields that give access: who may use a Service, and which Groups a User is in.
 
-use octelium_api::{
-    Kind, Object,
-    core::{
-        condition::Type,
-        policy::spec::{Rule, rule::Effect},
-    },
-};
+use octelium_api::{Kind, Object};
 use serde_json::{Value, json};
 
 use super::{
     field::{Control, Field},
-    page::Form,
+    page::{BOXES_MAX, Form},
     place::Place,
 };
 use crate::console::{Console, text};
 
 const GROUPS_MAX: u32 = 200;
-/// With more Groups, they are typed.
-const BOXES_MAX: usize = 20;
-/// A team's own Users, and whoever its Namespace lists when a request is made. Nodes that don't know `members` can compile these too.
-const TEAM: [&str; 3] = [
-    "ctx.user.metadata.name.endsWith('.' + ctx.namespace.metadata.name)",
-    "['owners', 'members', 'viewers'].exists(role, role in ctx.namespace.spec.team && \
-     ctx.user.metadata.name in ctx.namespace.spec.team[role].users)",
-    "['owners', 'members', 'viewers'].exists(role, role in ctx.namespace.spec.team && \
-     ctx.namespace.spec.team[role].groups.exists(group, group in ctx.user.spec.groups))",
-];
-const MODEL_STARTS_WITH: &str = "ctx.request.llm.model.startsWith";
+const USERS_MAX: u32 = 100;
+/// The name of the rule for all callers, whom `allow` can't list.
+pub const EVERYONE: &str = "everyone";
+pub const EVERYONE_LABEL: &str = "Everyone who has a log-in or a key";
 
-/// Who may use something: the names and conditions of ALLOW rules.
-pub struct Audience(Vec<(&'static str, Value)>);
+/// Who may use what a form adds.
+pub enum Audience {
+    /// Those of this `allow`.
+    Listed(Value),
+    /// The callers of the Service. A new one gets this `allow`.
+    Inherited(Value),
+    /// A new Service gets this `allow` beside the rule for all.
+    Everyone(Value),
+}
 
 impl Audience {
-    /// Its inline Policies, for the whole Service or only for the models `PREFIX/*`.
-    pub fn policies(self, prefix: Option<&str>) -> Vec<Value> {
-        let is_model = prefix.map(|it| json!({ "match": format!("{MODEL_STARTS_WITH}({})", json!(format!("{it}/"))) }));
-        let allow = |(name, is_caller): (&str, Value)| {
-            let condition = match &is_model {
-                Some(is_model) => json!({ "all": { "of": [is_model, is_caller] } }),
-                None => is_caller,
-            };
-            json!({ "spec": { "rules": [{ "name": name, "effect": "ALLOW", "condition": condition }] } })
-        };
-        self.0.into_iter().map(allow).collect()
+    /// Writes it into the `spec` of a new Service.
+    pub fn admit_to_service(&self, spec: &mut Value) {
+        let (Self::Listed(allow) | Self::Inherited(allow) | Self::Everyone(allow)) = self;
+        spec["allow"] = allow.clone();
+        if matches!(self, Self::Everyone(_)) {
+            spec["authorization"] = everyone(&json!({ "matchAny": true }));
+        }
+    }
+
+    /// Writes it into a provider or server of a Service that exists.
+    pub fn admit_to_part(&self, part: &mut Value) {
+        if let Self::Listed(allow) = self {
+            part["allow"] = allow.clone();
+        }
     }
 }
 
-/// Whether a Service may allow more than [`Audience::policies`] does for single providers.
-pub fn has_wider_rules(service: &Object) -> bool {
-    let is_for_provider = |rule: &Rule| {
-        let Some(Type::All(all)) = rule.condition.as_ref().and_then(|it| it.r#type.as_ref()) else { return false };
-        all.of.iter().any(|it| matches!(&it.r#type, Some(Type::Match(text)) if text.starts_with(MODEL_STARTS_WITH)))
-    };
-    let mut rules = service.inline_policies().iter().flat_map(|inline| &inline.spec).flat_map(|spec| &spec.rules);
-    !service.attached_policies().is_empty()
-        || rules.any(|rule| rule.effect() == Effect::Allow && !is_for_provider(rule))
+/// An `authorization` that allows all callers the requests which meet a condition.
+pub fn everyone(condition: &Value) -> Value {
+    json!({ "inlinePolicies": [{ "spec": { "rules": [{ "name": EVERYONE, "effect": "ALLOW", "condition": condition }] } }] })
 }
 
 /// The first Groups. A team's resources are in none.
@@ -87,34 +78,53 @@ pub fn list(text: &str) -> Vec<String> {
     text.split([',', ' ']).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
-/// Adds the field `access`. A Group's choice lets the visitor in too, who will want to try it.
-pub async fn add_audience(form: &mut Form<'_>, place: &Place, hint: &str) -> Audience {
+/// Appends what `all` lacks. So it comes out the same when a form is sent again.
+pub fn extend<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
+    for item in more {
+        if !all.contains(&item) {
+            all.push(item);
+        }
+    }
+}
+
+/// The names of the first Groups that the visitor may list.
+pub async fn group_names(console: &Console) -> Vec<String> {
+    console.first(Kind::Group, GROUPS_MAX).await.iter().map(|group| group.name().to_owned()).collect()
+}
+
+/// A field for [`Form::add_users`].
+pub async fn users_field(console: &Console, name: &str, label: &str) -> Field {
+    let users = console.first(Kind::User, USERS_MAX).await;
+    Field::text(name, label)
+        .suggest(users.iter().map(Object::name))
+        .hint("Names or email addresses, separated by commas.")
+}
+
+/// Adds the field `access`. A Group's choice lets the visitor in too, who will want to try it. `can_inherit`: whether there are Services to add to.
+pub async fn add_audience(form: &mut Form<'_>, place: &Place, can_inherit: bool, hint: &str) -> Audience {
     let console = form.console;
     let groups = groups(console, place).await;
     let mut choices = Vec::new();
+    choices.extend(can_inherit.then(|| ("service".to_owned(), "Whoever may use the Service".to_owned())));
     choices.extend(place.is_team().then(|| ("team".to_owned(), "The whole team".to_owned())));
     choices.push(("me".to_owned(), "Me".to_owned()));
     choices.extend(groups.iter().map(|it| (format!("group/{}", it.name()), format!("Me and the Group {}", it.name()))));
-    choices.push(("everyone".to_owned(), "Everyone who has a log-in or a key".to_owned()));
+    if !place.is_team() {
+        choices.extend(place.all.teams.iter().map(|it| (format!("team/{it}"), format!("Me and the team {it}"))));
+    }
+    choices.push((EVERYONE.to_owned(), EVERYONE_LABEL.to_owned()));
     choices.push(("nobody".to_owned(), "Nobody for now".to_owned()));
     let chosen = form.add(Field::select("access", "Who may use it", choices).hint(hint));
 
-    let me =
-        ("creator", json!({ "match": is("ctx.user", &console.surroundings.user, &console.surroundings.user_uid) }));
-    let group = groups.iter().find(|group| chosen.strip_prefix("group/") == Some(group.name()));
-    Audience(match (chosen.as_str(), group) {
-        ("team", _) => vec![("team", json!({ "any": { "of": TEAM.map(|text| json!({ "match": text })) } }))],
-        ("me", _) => vec![me],
-        ("everyone", _) => vec![("everyone", json!({ "matchAny": true }))],
-        (_, Some(group)) => {
-            let is_in_group = format!("ctx.groups.exists(group, {})", is("group", group.name(), group.uid()));
-            vec![me, ("group", json!({ "match": is_in_group }))]
-        }
-        _ => Vec::new(),
-    })
-}
-
-/// The name is for those who read the rule, and the uid keeps a namesake out. A text in JSON's quotes is a literal of CEL.
-fn is(resource: &str, name: &str, uid: &str) -> String {
-    format!("{resource}.metadata.name == {} && {resource}.metadata.uid == {}", json!(name), json!(uid))
+    let me = [&console.surroundings.user];
+    match chosen.split_once('/').unwrap_or((&chosen, "")) {
+        ("service", _) if place.is_team() => Audience::Inherited(json!({ "teams": [place.team] })),
+        ("service", _) => Audience::Inherited(json!({ "users": me })),
+        ("team", "") => Audience::Listed(json!({ "teams": [place.team] })),
+        ("team", team) => Audience::Listed(json!({ "teams": [team], "users": me })),
+        ("group", group) => Audience::Listed(json!({ "groups": [group], "users": me })),
+        ("me", _) => Audience::Listed(json!({ "users": me })),
+        (EVERYONE, _) => Audience::Everyone(json!({ "users": me })),
+        _ => Audience::Listed(json!({})),
+    }
 }

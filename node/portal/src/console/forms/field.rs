@@ -13,6 +13,8 @@ pub enum Control {
     Document,
     Select,
     Checkboxes,
+    /// A value to copy, which isn't sent.
+    ReadOnly,
     /// It comes back as it was sent.
     Hidden,
 }
@@ -61,11 +63,7 @@ impl Field {
     }
 
     /// `choices` are values and labels. The first is the default.
-    pub fn select(
-        name: &str,
-        label: &'static str,
-        choices: impl IntoIterator<Item = (impl ToString, impl ToString)>,
-    ) -> Self {
+    pub fn select(name: &str, label: &str, choices: impl IntoIterator<Item = (impl ToString, impl ToString)>) -> Self {
         let field = Self::new(Control::Select, name, label).choices(choices);
         let value = field.choices.first().map(|choice| choice.value.clone()).unwrap_or_default();
         Self { value, ..field }

@@ -2,7 +2,7 @@
 
 use octelium_api::{
     Kind, Object,
-    core::{ListCredentialOptions, credential::spec::Type},
+    core::{ClusterConfig, ListCredentialOptions, credential::spec::Type},
     login,
     meta::{CommonListOptions, DeleteOptions, ObjectReference},
     portable,
@@ -15,16 +15,17 @@ use tonic::Code;
 use super::{
     access,
     done::{Done, Product},
-    field::Field,
+    field::{Control, Field},
     page::{Form, Step},
     place::Place,
+    team::{ROLES_HINT, give},
     token,
 };
 use crate::{
     console::{
         Console, Outcome,
         api::{self, Failure},
-        url,
+        apply, url,
     },
     words,
 };
@@ -54,6 +55,10 @@ pub async fn answer(console: &Console) -> Outcome {
     };
     let days =
         form.add(Field::select("days", "The link works for", [("1", "1 day"), ("3", "3 days"), ("7", "7 days")]));
+    // Sent again, the form must make the same changes.
+    if !console.logins.has_passkey_login() || !console.field("passkeys").is_empty() {
+        add_passkey_login(&mut form).await?;
+    }
     let end = form.in_days(&days);
     let mark: String = derive("invitation", console.field("request").as_bytes())
         .chars()
@@ -91,8 +96,9 @@ pub async fn answer(console: &Console) -> Outcome {
 /// Refuses early what would give a link that doesn't work.
 async fn check_possible(console: &Console, place: &Place, user: &str) -> Result<(), Failure> {
     let stored = if user.is_empty() { None } else { Some(console.get(Kind::User, user).await?) };
-    let problem = if !console.logins.has_passkey_login() {
-        "invitations need log-in by passkey: an administrator can set `spec.authenticator.enablePasskeyLogin` in the ClusterConfig".to_owned()
+    let problem = if !console.logins.has_passkey_login() && !console.may_write("update", Kind::ClusterConfig, "").await
+    {
+        "invitations need log-in by passkey: an administrator can run `octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true`".to_owned()
     } else if place.settings(console).await?.is_some_and(|team| !team.allow_people) {
         format!(
             "team `{}` has no people of its own: an administrator can set `spec.team.allowPeople` in its Namespace",
@@ -106,6 +112,23 @@ async fn check_possible(console: &Console, place: &Place, user: &str) -> Result<
         return Ok(());
     };
     Err(Failure::new(Code::FailedPrecondition, problem))
+}
+
+/// Adds the field `passkeys`, and the change of the ClusterConfig without which no invitation works.
+async fn add_passkey_login(form: &mut Form<'_>) -> Result<(), Failure> {
+    let stored = form.console.get(Kind::ClusterConfig, "").await?;
+    let field = Field::new(Control::Checkboxes, "passkeys", "Passkeys").choices([("yes", "Turn on log-in by passkey")]);
+    if form
+        .add_boxes(field.hint("It is off for this cluster. This sets `enablePasskeyLogin` in the ClusterConfig."))
+        .is_empty()
+    {
+        form.refuse("passkeys", "invitations need this");
+    }
+    let version = form.add(Field::hidden("version", &apply::version(&stored)));
+    let mut wanted = ClusterConfig::try_from(portable::object(&stored)).unwrap_or_default();
+    wanted.spec.get_or_insert_default().authenticator.get_or_insert_default().enable_passkey_login = true;
+    form.update(&stored, wanted.into(), &version, &[("spec", "passkeys")]);
+    Ok(())
 }
 
 /// A form that creates a User, and that User's name.
@@ -144,23 +167,14 @@ async fn add_role(form: &mut Form<'_>, user: &str) {
         ]
     });
     let field = Field::select("role", "Role in a team", [(String::new(), "None".to_owned())].into_iter().chain(roles));
-    let hint = "A member uses what is shared with the team, which pays. An owner also manages its Services, keys and budgets. A viewer only looks.";
-    let chosen = form.add(field.hint(hint));
+    let chosen = form.add(field.hint(ROLES_HINT));
     for stored in &teams {
         let version = form.add_version(stored);
         if let Some((role, _)) = chosen.split_once('/').filter(|(_, team)| *team == stored.name())
             && let Object::Namespace(mut wanted) = portable::object(stored)
         {
             let team = wanted.spec.get_or_insert_default().team.get_or_insert_default();
-            let list = match role {
-                "owners" => &mut team.owners,
-                "members" => &mut team.members,
-                _ => &mut team.viewers,
-            };
-            let members = list.get_or_insert_default();
-            if !members.users.iter().any(|member| member == user) {
-                members.users.push(user.to_owned());
-            }
+            give(team, role, Vec::new(), vec![user.to_owned()]);
             form.update(stored, wanted.into(), &version, &[("spec.team", "role")]);
         }
     }

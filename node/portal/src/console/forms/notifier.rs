@@ -33,16 +33,14 @@ pub async fn answer(console: &Console) -> Outcome {
     require_url(&mut form, "url", &address);
 
     let secret = place.derived(&name, "webhook");
-    let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": address } });
-    form.create(Kind::Secret, &manifest, &[("data", "url"), ("", "name")]);
+    form.create_secret(&secret, &address, &[("data", "url"), ("", "name")]);
     let mut webhook = json!({ "fromSecret": secret });
     if !format.is_empty() {
         webhook["format"] = json!(format);
     }
     if !signing.is_empty() {
         let secret = place.derived(&name, "signing");
-        let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": signing } });
-        form.create(Kind::Secret, &manifest, &[("data", "signing"), ("", "name")]);
+        form.create_secret(&secret, &signing, &[("data", "signing"), ("", "name")]);
         webhook["signingSecret"] = json!({ "fromSecret": secret });
     }
     let paths = &[("signingSecret", "signing"), ("spec.webhook", "url"), ("", "name")];

@@ -5,12 +5,13 @@ use http::StatusCode;
 use octelium_api::{
     Kind, Object, amount,
     control::{Change, Result as Applied},
-    manifest,
+    manifest, name,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{
+    access,
     field::{Control, Field},
     place::{Link, Place},
 };
@@ -18,13 +19,13 @@ use crate::{
     Response,
     console::{
         Console,
-        api::Failure,
+        api::{Failure, Need},
         apply::{self, Refused},
         chart::Html,
         editor,
         form::DOCUMENT_BYTES_MAX,
         frame,
-        owner::Owned,
+        owner::{Owned, Owner},
         text::{self, Prose},
         yaml::Yaml,
     },
@@ -33,6 +34,10 @@ use crate::{
 pub const DAY: i64 = 86_400;
 /// It holds the key file of a service account.
 const TEXT_BYTES_MAX: usize = 8 << 10;
+/// With more names to choose from, they are typed.
+pub const BOXES_MAX: usize = 20;
+/// Each name of a User takes a call.
+const NAMES_MAX: usize = 100;
 
 /// Which field an error is shown at: the first whose text is in the error's path.
 pub type Paths = &'static [(&'static str, &'static str)];
@@ -44,6 +49,8 @@ pub struct Form<'c> {
     verb: &'static str,
     lead: Prose,
     places: Vec<Link>,
+    /// What `places` are called together.
+    other_places: &'static str,
     /// The texts and URLs of pages that can do what this form can't.
     links: Vec<(String, String)>,
     fields: Vec<Field>,
@@ -67,6 +74,7 @@ pub enum Step {
 #[template(path = "console/forms/form.html")]
 struct Page<'a> {
     places: &'a [Link],
+    other_places: &'a str,
     links: &'a [(String, String)],
     action: String,
     back: &'a str,
@@ -91,6 +99,7 @@ impl<'c> Form<'c> {
             verb,
             lead,
             places,
+            other_places: "For another team",
             links,
             fields,
             shows_rare: false,
@@ -99,6 +108,18 @@ impl<'c> Form<'c> {
             owned,
             is_refused: false,
         }
+    }
+
+    /// A form that shows the values of a resource, and the version that had them.
+    pub fn editing(console: &'c Console, title: &'static str, lead: &str, stored: &Object) -> (Self, String) {
+        let mut form = Self::new(console, title, if Owner::of(stored).is_some() { "" } else { "Save" }, lead);
+        let version = form.add(Field::hidden("version", &apply::version(stored)));
+        (form, version)
+    }
+
+    /// Lets the visitor choose among variants of this form.
+    pub fn among(self, other_places: &'static str, places: Vec<Link>) -> Self {
+        Self { places, other_places, ..self }
     }
 
     /// Lets the visitor choose among their teams.
@@ -165,15 +186,66 @@ impl<'c> Form<'c> {
         }
     }
 
-    /// Returns the values of the boxes that are ticked.
+    /// Returns the values of the boxes that are ticked. At first, that is the one with the field's value.
     pub fn add_boxes(&mut self, mut field: Field) -> Vec<String> {
         for choice in &mut field.choices {
-            choice.is_chosen = self.console.fields(&field.name).any(|sent| sent == choice.value);
+            choice.is_chosen = match self.is_sent() {
+                true => self.console.fields(&field.name).any(|sent| sent == choice.value),
+                false => choice.value == field.value,
+            };
         }
         let chosen =
             field.choices.iter().filter(|choice| choice.is_chosen).map(|choice| choice.value.clone()).collect();
         self.fields.push(field);
         chosen
+    }
+
+    /// Returns the names that were ticked or typed, which at first are `current`. Those that stay keep their order.
+    pub fn add_list(&mut self, mut field: Field, current: &[String]) -> Vec<String> {
+        let mut names = current.to_vec();
+        let names_max = NAMES_MAX.max(current.len());
+        if self.is_sent() {
+            let sent: Vec<_> = self.console.fields(&field.name).flat_map(access::list).take(names_max + 1).collect();
+            if sent.len() > names_max {
+                self.is_refused = true;
+                field.error = text::sentence(&format!("name at most {names_max}"));
+            }
+            names.retain(|name| sent.contains(name));
+            access::extend(&mut names, sent);
+        }
+        field.value = names.join(", ");
+        field.choices.iter_mut().for_each(|choice| choice.is_chosen = names.contains(&choice.value));
+        self.fields.push(field);
+        names
+    }
+
+    /// The same for some of the names in `offered`. If there is nothing to choose from, there is no field.
+    pub fn add_choice(&mut self, mut field: Field, mut offered: Vec<String>, current: &[String]) -> Vec<String> {
+        // A name that the visitor can't list would otherwise be lost.
+        access::extend(&mut offered, current.to_vec());
+        match offered.len() {
+            0 => return Vec::new(),
+            1..=BOXES_MAX => field.control = Control::Checkboxes,
+            _ => field.label.push_str(", separated by commas"),
+        }
+        self.add_list(field.choices(offered.iter().map(|name| (name, name))), current)
+    }
+
+    /// The same for Users, who may be typed as addresses. A new name must exist, as far as the visitor can tell.
+    pub async fn add_users(&mut self, field: Field, current: &[String]) -> Vec<String> {
+        let (at, mut users) = (field.name.clone(), Vec::new());
+        for typed in self.add_list(field, current) {
+            if !name::is_address(&typed)
+                && !current.contains(&typed)
+                && let Err(failure) = self.console.fetch(Kind::User, &typed, Need::AnswerIfAllowed).await
+                && failure.code != Code::PermissionDenied
+            {
+                self.refuse(&at, &failure.message);
+            }
+            let user = if current.contains(&typed) { typed } else { self.user_name(&at, typed).await };
+            access::extend(&mut users, vec![user]);
+        }
+        users
     }
 
     /// Returns US dollars as the API takes them; empty if nothing was entered.
@@ -235,6 +307,15 @@ impl<'c> Form<'c> {
             self.changes.push((apply::create(&object), paths));
             self.objects.push(object);
         }
+    }
+
+    /// Adds a Secret with the value of a field.
+    pub fn create_secret(&mut self, name: &str, value: &str, paths: Paths) {
+        self.create(
+            Kind::Secret,
+            &json!({ "metadata": { "name": name }, "spec": {}, "data": { "value": value } }),
+            paths,
+        );
     }
 
     /// Adds the change of a resource that must still have `version`.
@@ -322,6 +403,7 @@ impl<'c> Form<'c> {
         let (rare, fields): (Vec<_>, Vec<_>) = self.fields.iter().partition(|field| field.is_rare);
         let page = Page {
             places: &self.places,
+            other_places: self.other_places,
             links: &self.links,
             action: console.link(&[]),
             back: console.section,

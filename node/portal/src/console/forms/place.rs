@@ -6,6 +6,8 @@ use tonic::Code;
 use super::field::Field;
 use crate::console::{Console, api::Failure, kinds::Places, url};
 
+/// The default is the cluster.
+#[derive(Default)]
 pub struct Place {
     /// Empty for the cluster.
     pub team: String,

@@ -1,36 +1,34 @@
 //! Adds a provider of models to a new or an existing Service, and checks it.
 
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, compose,
     core::{
-        ListServiceOptions, Service,
+        Service,
         service::spec::{
-            Config, Mode,
-            config::{Llm, Type},
+            Mode,
+            config::{Http, Type},
         },
     },
     llm::catalog::{self, Provider},
-    meta::{CommonListOptions, ObjectReference},
-    name, portable,
+    long_form, name,
 };
-use octelium_tokens::browser::origin_of;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     access, checks,
     done::{Done, Product},
     field::{Control, Field},
+    host::{self, Host},
     page::{Form, Paths, Step},
     place::Place,
     secret::Purpose,
 };
 use crate::{
-    console::{Console, Outcome, api, lists, owner::Owner, url},
+    console::{Console, Outcome, url},
     words,
 };
 
 const OTHER: &str = "openai-compatible";
-const SERVICES_MAX: u32 = 50;
 const PATHS: Paths = &[
     ("metadata", "name"),
     ("fromSecret", "key"),
@@ -38,15 +36,16 @@ const PATHS: Paths = &[
     ("price.input", "input"),
     ("price", "output"),
     ("spec.authorization", "access"),
+    ("allow", "access"),
     ("providers", "prefix"),
-    ("models", "prefix"),
+    ("models", "names"),
     ("dynamicConfig", "prefix"),
 ];
 
 pub async fn answer(console: &Console) -> Outcome {
     let wanted = console.parameter("service");
     let place = Place::of(console, Kind::Service, &wanted).await?;
-    let services = services(console, &place, &wanted).await;
+    let services = host::services(console, &place, Mode::Llm, &wanted).await;
     let lead =
         "The gateway keeps the provider's key, and people and programs use its models with their own log-in or key.";
     let mut form = Form::new(console, "Add a provider", "Add and check", lead).at(&place);
@@ -59,15 +58,7 @@ pub async fn answer(console: &Console) -> Outcome {
         form.add(field.hint("It is stored as a Secret, and never shown again. A server of your own may need none."));
     let hint = "Only for a cloud account or a server of your own, such as `https://models.example.com/v1`.";
     let address = form.add(Field::text("url", "URL").conditional().hint(hint));
-    let choices = services.iter().map(|it| (it.name(), words::service(it.name()))).chain([("", "A new Service")]);
-    let chosen = form.add(
-        Field::select("service", "Add it to", choices).hint("A Service is the address at which callers find models."),
-    );
-    let field = place.name_field("Name of a new Service", "ai").conditional();
-    let new_name = form.add(field.value(if services.is_empty() { "ai" } else { "" }));
-    let hint =
-        "This covers only this provider's models. Whoever may use every model of an existing Service gets these too.";
-    let audience = access::add_audience(&mut form, &place, hint).await;
+    let host = Host::choose(&mut form, &place, &services, "models", "ai").await;
     let field = Field::new(Control::Checkboxes, "record", "Debugging").choices([("yes", "Record prompts and answers")]);
     let hint = "The page of each call to this Service then shows them for up to a day, to those who have the right.";
     let records_content = !form.add_boxes(field.hint(hint)).is_empty();
@@ -80,17 +71,16 @@ pub async fn answer(console: &Console) -> Outcome {
             _ if kind == OTHER => "custom".to_owned(),
             _ => kind.clone(),
         };
+    let hint =
+        "Such as `llama-*`, separated by commas. By default, those of OpenAI, Anthropic and Gemini, such as `gpt-*`.";
+    let mut names = access::list(&form.add(Field::text("names", "Models that need no prefix").hint(hint).rare()));
     let hint = "Leave both empty for a known provider, whose prices the gateway has.";
     let input = form.add_dollars(
         Field::text("input", "Price of input").conditional().hint("US dollars for a million tokens.").rare(),
     );
     let output = form.add_dollars(Field::text("output", "Price of output").conditional().hint(hint).rare());
-    let versions: Vec<_> = services.iter().map(|service| form.add_version(service)).collect();
 
-    let name = if chosen.is_empty() { place.name(&new_name) } else { chosen.clone() };
-    if name.is_empty() {
-        form.refuse("name", "fill this in");
-    }
+    let name = host.name.clone();
     if !name::is_plain(&prefix) {
         form.refuse("prefix", "use 2 to 40 lower-case letters, digits and hyphens");
     }
@@ -109,41 +99,45 @@ pub async fn answer(console: &Console) -> Outcome {
         form.refuse("input", "budgets need this server's prices, so enter them, or 0 if it is free");
     }
     if !key.is_empty() {
-        let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": key } });
-        form.create(Kind::Secret, &manifest, &[("data", "key"), ("", "prefix")]);
+        form.create_secret(&secret, &key, &[("data", "key"), ("", "prefix")]);
     }
     let type_name = Provider::named(&kind).map(Provider::type_name);
     let provider = json!({ "type": type_name, "name": if prefix == kind { "" } else { &prefix }, "url": address, "fromSecret": secret });
-    let mut llm = json!({ "providers": [provider], "recordContent": records_content });
+    let others = other_models(host.stored, &prefix);
+    if names.is_empty() {
+        // Calls that another provider answers today mustn't go to this one unasked.
+        let usual = compose::own_model_names(&kind).iter().map(|name| (*name).to_owned());
+        let (taken, free): (Vec<_>, _) =
+            usual.partition(|name| others.iter().any(|other| catalog::matches(other, name)));
+        if !taken.is_empty() && form.is_sent() {
+            let taken = taken.join("`, `");
+            console.note(
+                "",
+                &format!("the Service already serves `{taken}`, so these models need the prefix `{prefix}/`"),
+            );
+        }
+        names = free;
+    }
+    let wildcard = format!("{prefix}/*");
+    let mut target = json!({ "config": prefix });
     if has_price {
         let [input, output] = [input, output].map(|price| if price.is_empty() { "0".to_owned() } else { price });
-        let target = json!({ "config": prefix, "model": "*", "price": { "input": input, "output": output } });
-        llm["models"] = json!([{ "name": format!("{prefix}/*"), "targets": [target] }]);
+        target["price"] = json!({ "input": input, "output": output });
     }
-    let policies = audience.policies(Some(&prefix));
-    let spec = json!({ "mode": "LLM", "isPublic": true, "config": { "llm": llm }, "authorization": { "inlinePolicies": policies } });
-    let manifest = json!({ "metadata": { "name": name }, "spec": spec });
-    match services.iter().zip(&versions).find(|(service, _)| service.name() == chosen) {
-        None => form.create(Kind::Service, &manifest, PATHS),
-        Some((stored, version)) => {
-            if let Some(addition) = form.read(Kind::Service, &manifest, PATHS) {
-                if access::has_wider_rules(stored) {
-                    let service = words::service(&name);
-                    console.note(
-                        "warn",
-                        &format!("`{service}` has other rules, which may let more people use `{prefix}/*`"),
-                    );
-                }
-                form.update(stored, merged(stored, addition), version, &PATHS[1..]);
-            }
-        }
+    let mut models: Vec<_> = names.iter().map(|name| json!({ "name": name, "targets": [target] })).collect();
+    if has_price {
+        target["model"] = json!("*");
+        models.push(json!({ "name": wildcard, "targets": [target] }));
     }
+    names.insert(0, wildcard);
+    let llm = json!({ "providers": [host.part(provider)], "models": models, "recordContent": records_content });
+    host.write(&mut form, json!({ "config": { "llm": llm } }), &is_among(&names, &others), PATHS);
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
 
     let (around, short) = (&console.surroundings, words::service(&name));
-    let base = origin_of(&name::hosts(&name, &around.domain).public_fqdn, &around.origin) + "/v1";
+    let base = host.origin(console) + "/v1";
     let mut next = Vec::from_iter(
         (!around.is_borrowed).then(|| ("Chat in the playground", url("/playground", &[("service", short)]))),
     );
@@ -152,65 +146,44 @@ pub async fn answer(console: &Console) -> Outcome {
         ("Set a budget", url("/console/budget", &[("service", short), ("team", &place.team)])),
     ]);
     next.extend(Purpose::Provider { service: &name, prefix: &prefix }.corrections(console, &secret).await);
+    let served = format!("`{}`", names.join("`, `"));
     let done = Done {
         product: Product::new(
             "Base URL",
             base,
-            &format!("Give it to an OpenAI SDK, and ask for a model as `{prefix}/MODEL`."),
+            &format!("Give it to an OpenAI SDK, and ask for a model that matches {served}."),
         ),
         check: Some(checks::models_panel(console, &name, &prefix, &secret, true).await),
         next,
         yaml: None,
     };
-    Ok(done.show(&form, "Provider", &format!("the Service `{short}` now serves the models `{prefix}/*`")))
+    Ok(done.show(&form, "Provider", &format!("the Service `{short}` now serves the models {served}")))
 }
 
-/// The Services with models in this place. The one that is `wanted` comes first, and those that are maintained elsewhere last.
-async fn services(console: &Console, place: &Place, wanted: &str) -> Vec<Object> {
-    let request = ListServiceOptions {
-        common: Some(CommonListOptions {
-            items_per_page: SERVICES_MAX,
-            order_by: Some(lists::BY_NAME),
-            ..Default::default()
-        }),
-        namespace_ref: place.is_team().then(|| ObjectReference { name: place.team.clone(), ..Default::default() }),
-        search: words::service(wanted).to_owned(),
-        mode: Mode::Llm.into(),
-        ..Default::default()
+/// The names that a Service serves through others than the provider `prefix`.
+fn other_models(stored: Option<&Object>, prefix: &str) -> Vec<String> {
+    let Some(Object::Service(Service { spec: Some(spec), .. })) = stored else { return Vec::new() };
+    let spec = long_form::expanded(spec);
+    let Some(config) = &spec.config else { return Vec::new() };
+    let models = match &config.r#type {
+        Some(Type::Http(Http { llm: Some(block), .. })) => block.models.as_slice(),
+        _ => &[],
     };
-    let list = console.read(api::LIST_SERVICE, request).await.unwrap_or_default();
-    let mut all: Vec<_> =
-        list.items.into_iter().map(Object::from).filter(|service| place.has(service.name())).collect();
-    all.sort_by_key(|service| (words::service(service.name()) != words::service(wanted), Owner::of(service).is_some()));
-    all
+    let others = models
+        .iter()
+        .filter(|model| model.targets.iter().any(|it| it.config != prefix))
+        .map(|model| model.name.clone());
+    others.chain(config.upstream.is_some().then(|| "*".to_owned())).collect()
 }
 
-/// The stored Service with what it lacks of `addition`. So it comes out the same when the form is sent again.
-fn merged(stored: &Object, addition: Object) -> Object {
-    fn add<T: PartialEq>(all: &mut Vec<T>, mut more: Vec<T>) {
-        more.retain(|item| !all.contains(item));
-        all.append(&mut more);
-    }
-    let [mut service, addition] =
-        [portable::object(stored), addition].map(|it| Service::try_from(it).unwrap_or_default());
-    let (spec, mut more) = (service.spec.get_or_insert_default(), addition.spec.unwrap_or_default());
-    let policies = more.authorization.take().unwrap_or_default().inline_policies;
-    if !policies.is_empty() {
-        add(&mut spec.authorization.get_or_insert_default().inline_policies, policies);
-    }
-    let (block, more) = (llm_of(spec.config.get_or_insert_default()), llm_of(more.config.get_or_insert_default()));
-    if let (Some(block), Some(more)) = (block, more.map(std::mem::take)) {
-        add(&mut block.providers, more.providers);
-        add(&mut block.models, more.models);
-        block.record_content |= more.record_content;
-    }
-    service.into()
-}
-
-fn llm_of(config: &mut Config) -> Option<&mut Llm> {
-    match config.r#type.get_or_insert_with(|| Type::Llm(Box::default())) {
-        Type::Llm(block) => Some(block),
-        Type::Http(http) => Some(http.llm.get_or_insert_default()),
-        _ => None,
-    }
+/// The condition for calls to `names`, without those that a longer match among `others` takes.
+fn is_among(names: &[String], others: &[String]) -> Value {
+    let is_model = |model: &String| match model.strip_suffix('*') {
+        Some(start) => json!({ "match": format!("ctx.request.llm.model.startsWith({})", json!(start)) }),
+        None => json!({ "match": format!("ctx.request.llm.model == {}", json!(model)) }),
+    };
+    let any = json!({ "any": { "of": Vec::from_iter(names.iter().map(is_model)) } });
+    let taken: Vec<_> =
+        others.iter().filter(|other| names.iter().any(|name| catalog::matches(name, other))).map(is_model).collect();
+    if taken.is_empty() { any } else { json!({ "all": { "of": [any, { "none": { "of": taken } }] } }) }
 }

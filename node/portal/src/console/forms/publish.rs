@@ -1,4 +1,4 @@
-//! Publishes an HTTP API as a Service.
+//! Publishes an HTTP API or a web application as a Service.
 
 use octelium_api::{Kind, name};
 use octelium_tokens::browser::origin_of;
@@ -10,7 +10,7 @@ use super::{
     field::{Control, Field},
     page::{Form, Step},
     place::Place,
-    secret::Purpose,
+    secret::{Purpose, Token},
 };
 use crate::console::{Console, Outcome, url};
 
@@ -20,43 +20,40 @@ pub async fn answer(console: &Console) -> Outcome {
     let mut form = Form::new(console, "Publish an API", "Publish", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name", "orders")));
     let field = Field::text("url", "URL of the server").required();
-    let address = form.add(field.hint("Where the gateway sends requests, such as `http://orders.internal:8000`."));
-    let audience = access::add_audience(&mut form, &place, "Others need a Policy that allows them.").await;
-    let field = Field::new(Control::Secret, "key", "Token for the server");
-    let key =
-        form.add(field.hint("The gateway adds it to each request. It is stored as a Secret, which callers never see."));
-    let field = Field::text("header", "Header for the token").rare();
-    let header = form.add(field.hint("Such as `X-Api-Key`. By default, it is sent as `Authorization: Bearer TOKEN`."));
+    let address =
+        form.add(field.hint("Where the gateway sends requests, such as `http://orders.internal:8000/api/v2`."));
+    let modes = [("", "An API, which programs call"), ("WEB", "A web application, which people open")];
+    let mode = form.add(Field::select("mode", "What it is", modes));
+    let audience =
+        access::add_audience(&mut form, &place, false, "You can change this later, on the Service's page.").await;
+    let token = Token::add(&mut form);
     let description = form.add(Field::text("description", "Description").hint("People see it in their portal.").rare());
     let field = Field::new(Control::Document, "openapi", "OpenAPI document");
     let document = form
         .add(field.hint("YAML or JSON. People then get documentation, and requests that don't fit it are refused."));
 
-    let mut config = json!({ "upstream": { "url": address } });
-    let secret = if key.is_empty() { String::new() } else { place.derived(&name, "token") };
-    if !key.is_empty() {
-        let manifest = json!({ "metadata": { "name": secret }, "spec": {}, "data": { "value": key } });
-        form.create(Kind::Secret, &manifest, &[("data", "key"), ("", "name")]);
-        config["http"]["auth"] = match header.is_empty() {
-            true => json!({ "bearer": { "fromSecret": secret } }),
-            false => json!({ "custom": { "header": header, "value": { "fromSecret": secret } } }),
-        };
-    } else if !header.is_empty() {
-        form.refuse("key", "fill this in, or leave its header empty");
+    let mut spec = json!({ "upstream": address });
+    if !mode.is_empty() {
+        spec["mode"] = json!(mode);
+    }
+    audience.admit_to_service(&mut spec);
+    let secret = token.store(&mut form, place.derived(&name, "token"), &[("data", "key"), ("", "name")]);
+    if !secret.is_empty() {
+        spec["config"]["http"]["auth"] = token.auth(&secret);
     }
     if !document.is_empty() {
         let stored = place.derived(&name, "openapi");
         let manifest = json!({ "metadata": { "name": stored }, "spec": {}, "data": { "value": document } });
         form.create(Kind::Config, &manifest, &[("data", "openapi"), ("", "name")]);
-        config["http"]["openapi"] = json!({ "fromConfig": stored });
+        spec["config"]["http"]["openapi"] = json!({ "fromConfig": stored });
     }
-    let spec = json!({ "mode": "HTTP", "isPublic": true, "config": config, "authorization": { "inlinePolicies": audience.policies(None) } });
     let paths = &[
         ("upstream", "url"),
         ("custom.header", "header"),
         ("http.auth", "key"),
         ("openapi", "openapi"),
         ("authorization", "access"),
+        ("allow", "access"),
         ("description", "description"),
         ("", "name"),
     ];
@@ -80,7 +77,11 @@ pub async fn answer(console: &Console) -> Outcome {
         product: Product::new(
             "Its URL",
             public,
-            "Programs call it with a key, in the header `Authorization: Bearer KEY`.",
+            if mode.is_empty() {
+                "Programs call it with a key, in the header `Authorization: Bearer KEY`."
+            } else {
+                "People open it in a browser, or from their portal."
+            },
         ),
         next,
         ..Done::default()

@@ -1,7 +1,7 @@
-//! Replaces a key, token or URL that another form has put into a Secret, and checks it again.
+//! Puts a token into a Secret. Replaces a key, token or URL that a form has put there, and checks it again.
 
 use octelium_api::{Kind, core::Secret, portable};
-use serde_json::json;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{
@@ -15,11 +15,51 @@ use crate::console::{Console, Outcome, api::Failure, apply, editor, owner::Owner
 
 const PATHS: Paths = &[("data", "value")];
 
+/// The credential for an upstream, as it was entered.
+pub(super) struct Token {
+    value: String,
+    header: String,
+}
+
+impl Token {
+    /// Adds the fields `key` and `header`.
+    pub fn add(form: &mut Form<'_>) -> Self {
+        let field = Field::new(Control::Secret, "key", "Token for the server");
+        let value = form
+            .add(field.hint("The gateway adds it to each request. It is stored as a Secret, which callers never see."));
+        let field = Field::text("header", "Header for the token").rare();
+        let header =
+            form.add(field.hint("Such as `X-Api-Key`. By default, it is sent as `Authorization: Bearer TOKEN`."));
+        if value.is_empty() && !header.is_empty() {
+            form.refuse("key", "fill this in, or leave its header empty");
+        }
+        Self { value, header }
+    }
+
+    /// Adds its Secret, and returns that name; an empty one if there is no token.
+    pub fn store(&self, form: &mut Form<'_>, secret: String, paths: Paths) -> String {
+        if self.value.is_empty() {
+            return String::new();
+        }
+        form.create_secret(&secret, &self.value, paths);
+        secret
+    }
+
+    pub fn auth(&self, secret: &str) -> Value {
+        match self.header.is_empty() {
+            true => json!({ "bearer": { "fromSecret": secret } }),
+            false => json!({ "custom": { "header": self.header, "value": { "fromSecret": secret } } }),
+        }
+    }
+}
+
 /// What a Secret is for.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose<'a> {
     Provider { service: &'a str, prefix: &'a str },
     Api { service: &'a str },
+    Server { service: &'a str, server: &'a str },
+    SignOn { name: &'a str },
     Notifier { name: &'a str },
 }
 
@@ -28,7 +68,8 @@ impl Purpose<'_> {
     fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Provider { .. } => ("Replace the key", "API key"),
-            Self::Api { .. } => ("Replace the token", "Token for the server"),
+            Self::SignOn { .. } => ("Replace the secret", "Client secret"),
+            Self::Api { .. } | Self::Server { .. } => ("Replace the token", "Token for the server"),
             Self::Notifier { .. } => ("Replace the URL", "Webhook URL"),
         }
     }
@@ -40,11 +81,22 @@ impl Purpose<'_> {
                 ("Edit the Service", Kind::Service, service, vec![("service", service), ("provider", prefix)])
             }
             Self::Api { service } => ("Edit the Service", Kind::Service, service, vec![("service", service)]),
+            Self::Server { service, server } => {
+                ("Edit the Service", Kind::Service, service, vec![("service", service), ("server", server)])
+            }
+            Self::SignOn { name } => ("Edit the manifest", Kind::IdentityProvider, name, vec![("sign-on", name)]),
             Self::Notifier { name } => ("Edit the Notifier", Kind::Notifier, name, vec![("notifier", name)]),
         };
         let name = apply::stored_name(kind, name);
         let mut links = vec![(edit, editor::link(kind, &name))];
-        let mut questions = vec![("update", kind, name.as_str())];
+        match self {
+            Self::Notifier { .. } => {}
+            Self::SignOn { .. } => {
+                links.insert(0, ("Change the settings", url("/console/sign-on", &[("name", &name)])))
+            }
+            _ => links.insert(0, ("Who may use it", url("/console/allow", &[("name", &name)]))),
+        }
+        let mut questions = vec![("update", kind, name.as_str()); links.len()];
         if !secret.is_empty() {
             let link = url("/console/replace-secret", &[&[("name", secret)], &parameters[..]].concat());
             links.insert(0, (self.words().0, link));
@@ -55,14 +107,17 @@ impl Purpose<'_> {
     }
 }
 
-/// The page at `?name=`, with `service`, `service` and `provider`, or `notifier`.
+/// The page at `?name=`, with `notifier`, `sign-on`, or `service` and perhaps `provider` or `server`.
 pub async fn replace(console: &Console) -> Outcome {
     let [name, service, prefix, receiver] = ["name", "service", "provider", "notifier"].map(|it| console.parameter(it));
+    let [server, sign_on] = ["server", "sign-on"].map(|it| console.parameter(it));
     let purpose = match () {
+        () if !sign_on.is_empty() => Purpose::SignOn { name: &sign_on },
         () if !receiver.is_empty() => Purpose::Notifier { name: &receiver },
         () if service.is_empty() => {
             return Err(Failure::new(Code::InvalidArgument, "the link names no Service or Notifier"));
         }
+        () if !server.is_empty() => Purpose::Server { service: &service, server: &server },
         () if prefix.is_empty() => Purpose::Api { service: &service },
         () => Purpose::Provider { service: &service, prefix: &prefix },
     };
@@ -88,6 +143,7 @@ pub async fn replace(console: &Console) -> Outcome {
 
     let mut next = vec![match purpose {
         Purpose::Notifier { .. } => ("All notifications", "/console/notifications".to_owned()),
+        Purpose::SignOn { .. } => ("All providers", "/console/people?tab=providers".to_owned()),
         _ => ("Show the Service", url("/console/services", &[("name", &service)])),
     }];
     next.extend(purpose.corrections(console, &name).await);
@@ -96,6 +152,8 @@ pub async fn replace(console: &Console) -> Outcome {
             Some(checks::models_panel(console, service, prefix, &name, true).await)
         }
         Purpose::Api { .. } => None,
+        Purpose::Server { service, server } => Some(checks::tools_panel(console, service, server, &name, true).await),
+        Purpose::SignOn { name } => Some(checks::sign_on_panel(console, name, true).await),
         Purpose::Notifier { name } => Some(checks::notifier_test(console, name).await.unwrap_or_else(|failure| {
             console.note("warn", &format!("no test was sent: {}", failure.message));
             checks::notifier_panel(console, name)

@@ -1,14 +1,18 @@
-//! A User, a Session or a key as a row of a table.
+//! A User, Session, key, Group or identity provider as a row of a table.
 
 use octelium_actors::login::last_used_unix;
 use octelium_api::{
+    Object,
     core::{Credential, Session, User, credential, session, user},
     login,
     meta::Metadata,
 };
 
 use crate::{
-    console::text::{State, cut, state},
+    console::{
+        owner::Owner,
+        text::{State, cut, state},
+    },
     words,
 };
 
@@ -51,6 +55,37 @@ impl Row {
             },
             is_locked,
             fixed: fixed(&metadata),
+            name: metadata.name,
+        }
+    }
+
+    pub fn group_or_provider(object: &Object, now: i64) -> Self {
+        let metadata = object.metadata().cloned().unwrap_or_default();
+        let (first, second, state) = match object {
+            Object::IdentityProvider(provider) => {
+                let spec = provider.spec.clone().unwrap_or_default();
+                let groups =
+                    std::collections::BTreeSet::from_iter(spec.group_rules.iter().map(|rule| rule.group.as_str()));
+                let state = match () {
+                    () if provider.status.as_ref().is_some_and(|status| status.is_locked) => LOCKED,
+                    () if spec.is_disabled => DISABLED,
+                    () => ACTIVE,
+                };
+                let issuer = Some(login::issuer(&spec)).filter(|url| !url.is_empty()).unwrap_or("For programs");
+                (issuer.to_owned(), Vec::from_iter(groups).join(", "), state)
+            }
+            _ => (
+                object.attached_policies().join(", "),
+                Owner::of(object).as_ref().map_or("", Owner::label).to_owned(),
+                ACTIVE,
+            ),
+        };
+        Self {
+            about: cut(&metadata.description, 100),
+            cells: [cut(&first, 100), cut(&second, 100), words::when(metadata.created_at.map(|at| at.seconds), now)],
+            state,
+            is_locked: false,
+            fixed: "",
             name: metadata.name,
         }
     }

@@ -13,12 +13,17 @@ use crate::{
     words,
 };
 
-const LIST_TEAM_MEMBERS: Method<ListTeamMembersRequest, ListTeamMembersResponse> =
+pub(super) const LIST_TEAM_MEMBERS: Method<ListTeamMembersRequest, ListTeamMembersResponse> =
     Method::new("/octelium.control.v1.ControlService/ListTeamMembers");
 
 pub async fn show(console: &Console) -> Outcome {
     let team = console.parameter("name");
-    let request = ListTeamMembersRequest { team: team.clone(), after: console.parameter("after"), limit: ROWS + 1 };
+    let request = ListTeamMembersRequest {
+        team: team.clone(),
+        after: console.parameter("after"),
+        limit: ROWS + 1,
+        ..Default::default()
+    };
     let mut members = console.call(LIST_TEAM_MEMBERS, request).await?.members;
     let has_more = members.len() > ROWS as usize;
     members.truncate(ROWS as usize);

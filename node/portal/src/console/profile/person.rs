@@ -33,6 +33,12 @@ pub async fn show(console: &Console) -> Outcome {
         if user.spec.is_some_and(|spec| spec.r#type() == Type::Human) {
             buttons.push((("create", Kind::Credential, new.as_str()), button("New invitation", "/console/invite")));
         }
+        if name::suffix(&name).is_none() {
+            buttons.push((
+                ("update", Kind::User, name.as_str()),
+                Link::new("Change Groups", "/console/person-groups", &[("name", &name)]),
+            ));
+        }
         let edit = Link::new("Edit", "/console/edit", &[("kind", "User"), ("name", &name)]);
         buttons.push((("update", Kind::User, name.as_str()), edit));
         let ((), lists) = tokio::join!(profile.offer(console, buttons), belongings(console, &name));
@@ -51,7 +57,7 @@ fn describe(console: &Console, profile: &mut Profile, name: &str, user: &User) {
     profile.fact("Email", [Link::plain(&cut(&spec.email, 300))]);
     profile.fact("Description", [Link::plain(&cut(&metadata.description, 2000))]);
     profile.fact("Team", name::suffix(name).map(|team| Link::named("/console/team", team)));
-    profile.fact("Groups", groups.into_iter().take(GROUPS_MAX).map(|group| Link::plain(group)));
+    profile.fact("Groups", groups.into_iter().take(GROUPS_MAX).map(|group| Link::named("/console/group", group)));
     profile.fact("Payer", [Link::plain(&spec.payer)]);
     profile.fact("Created", [Link::plain(&created)]);
 }

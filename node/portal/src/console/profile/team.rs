@@ -37,7 +37,6 @@ const LOCKED: State = state("bad", "Locked");
 #[template(path = "console/teams.html")]
 struct Teams {
     search: Search,
-    may_create: bool,
     /// Empty if the visitor may not see spending.
     month: String,
     has_budgets: bool,
@@ -61,7 +60,6 @@ pub async fn list(console: &Console) -> Outcome {
     let (month, names) = (Month::at(console.now_unix()), list.items.iter().map(|one| name_of(one).to_owned()));
     let by = vec!["team".to_owned()];
     let usage = SummarizeUsageRequest { by, month: month.value(), first_names: names.collect(), ..Default::default() };
-    let may_create = console.may_write("create", Kind::Namespace, "").await;
     let (usage, limits) = match list.items.is_empty() {
         true => (None, None),
         false => tokio::join!(console.read(SUMMARIZE_USAGE, usage), totals(console, &list.items)),
@@ -86,7 +84,6 @@ pub async fn list(console: &Console) -> Outcome {
     };
     let page = Teams {
         search: Search::of(console, "", "Search teams"),
-        may_create,
         month: if usage.is_some() { month.short_name() } else { String::new() },
         has_budgets: limits.is_some(),
         rows: list.items.iter().map(row).collect(),
@@ -175,6 +172,11 @@ async fn page(console: &Console) -> Outcome {
         ];
         if team.allow_people {
             buttons.insert(0, button(Kind::User, "Invite a person", "/console/invite"));
+        }
+        for (text, path) in
+            [("Members and roles", "/console/team-roles"), ("What it may use", "/console/team-settings")]
+        {
+            buttons.push((("update", Kind::Namespace, name.as_str()), Link::new(text, path, &[("name", &name)])));
         }
         let edit = Link::new("Edit", "/console/edit", &[("kind", "Namespace"), ("name", &name)]);
         buttons.push((("update", Kind::Namespace, name.as_str()), edit));

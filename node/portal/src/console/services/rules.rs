@@ -8,6 +8,7 @@ use octelium_api::{
         policy::{self, spec::rule::Effect},
         service,
     },
+    long_form,
     meta::GetOptions,
     name,
 };
@@ -48,7 +49,7 @@ impl Rules {
         let home = name::split_service(service).1;
         let namespace = console.read(api::GET_NAMESPACE, get(home)).await.and_then(|it| it.spec).unwrap_or_default();
         let (outer, team) = (namespace.authorization.unwrap_or_default(), namespace.team.map(|_| home));
-        let own = spec.authorization.clone().unwrap_or_default();
+        let own = long_form::expanded(spec).authorization.clone().unwrap_or_default();
         let mut rules = Self::default();
         rules.add_inline("Inline", &own.inline_policies);
         rules.add_inline("Inline in the Namespace", &outer.inline_policies);
@@ -96,7 +97,7 @@ fn with_parents(names: &[String], team: Option<&str>) -> Vec<String> {
     all.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 
-fn outline(condition: &Condition) -> String {
+pub fn outline(condition: &Condition) -> String {
     let list = |head: &str, parts: &[Condition]| {
         parts.iter().fold(head.to_owned(), |text, part| text + "\n  " + &outline(part).replace('\n', "\n  "))
     };

@@ -44,7 +44,7 @@ impl Forwarder {
     /// while the response streams, and a second configuration needs them too.
     ///
     /// # Errors
-    /// If there is no upstream, or no credential for it.
+    /// If there is no upstream, no credential for it, or the path leaves its mount.
     pub async fn prepare<'a>(
         &self,
         exchange: &mut Exchange,
@@ -57,6 +57,12 @@ impl Forwarder {
             true => Rejection::new(Code::UpstreamNotReady, format!("config `{}` has no ready replica", config.name)),
             false => Rejection::new(Code::UpstreamMissing, format!("config `{}` has no upstream", config.name)),
         })?;
+        if exchange.request.has_readings
+            && let Some(rules) = config.path.as_deref().filter(|rules| rules.is_mount)
+            && path::mount::is_left_by(exchange.request.target.path(), rules)
+        {
+            return Err(Rejection::new(Code::PathInvalid, "some upstreams read it as a path outside its prefix"));
+        }
 
         // The credential comes first, as getting it may take time.
         let credential = match &config.auth {

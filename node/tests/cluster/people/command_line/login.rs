@@ -143,7 +143,7 @@ async fn a_new_device_waits_for_approval_and_is_known_the_next_time() {
     // Without that ID, only `auth device` registers.
     says(&login, 0, if machine_id.is_empty() { &[] } else { &["Device isn't approved"] });
     says(&terminal.run("octeliumctl auth device").await, 0, &["registered as a Device"]);
-    says(&terminal.run("octeliumctl get svc --mine").await, 5, &["update device NAME --approve"]);
+    says(&terminal.run("octeliumctl get svc --mine").await, 5, &["approve device NAME"]);
 
     let devices = async || {
         let list: Value = serde_json::from_str(&root.run(&["get", "device", "-o", "json"]).await.ok()).unwrap();

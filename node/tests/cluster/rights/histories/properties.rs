@@ -140,7 +140,7 @@ impl History<'_> {
         let Probe { outcome, answer, .. } = self.probe(index, service, request).await;
         assert_eq!(outcome, Outcome::NeedsApproval, "grants: token {index}, {request} at {service}");
         let text = answer.text();
-        let id = text.split_once("approval approve ").unwrap().1.chars().take_while(char::is_ascii_alphanumeric);
+        let id = text.split_once("octeliumctl approve ").unwrap().1.chars().take_while(char::is_ascii_alphanumeric);
         let decision =
             DecideApprovalRequest { id: id.collect(), decision: Decision::Approve.into(), ..Default::default() };
         match self.api_of(login).user().decide_approval(decision).await {

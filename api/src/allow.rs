@@ -1,0 +1,229 @@
+//! `allow` is a [short form](crate::long_form) of inline policies. Each becomes one, whose name and rules are named by its path.
+//!
+//! Its ALLOW rule has the weakest priority, so that every DENY rule and approval still applies. On a route, provider, model or server,
+//! it also has a DENY rule of the strongest priority for everybody else.
+
+mod conditions;
+mod models;
+
+use std::borrow::Cow;
+
+use self::conditions::{all, any, caller_in, cel, literal, none};
+pub use self::models::Overlap;
+use crate::{
+    Kind,
+    core::{
+        Condition, InlinePolicy,
+        policy::{
+            self,
+            spec::{Rule, rule::Effect},
+        },
+        service::{
+            Spec,
+            spec::{
+                Allow, Config, Mode,
+                config::{Llm, Mcp, Type},
+            },
+        },
+    },
+    long_form::routes::{is_under, under, under_in_any_case},
+    mcp,
+};
+
+/// The path of the Service's own.
+pub const OF_SERVICE: &str = "spec.allow";
+/// The most that a Service can have.
+pub(crate) const FIELDS_MAX: usize = 256;
+const STRONGEST: i32 = -4;
+const WEAKEST: i32 = 4;
+
+/// Whether a policy or rule of this name stands for an `allow`. A written name has no dot.
+pub fn is_field(name: &str) -> bool {
+    name.starts_with("spec.") && name.ends_with(".allow")
+}
+
+/// Every `allow` of a Service as it is written, with its path.
+pub fn fields(spec: &Spec) -> Vec<(String, &Allow)> {
+    let mut found = Vec::from_iter(spec.allow.as_ref().map(|allow| (OF_SERVICE.to_owned(), allow)));
+    add_fields(&mut found, ["spec", "", "routes"], spec.routes.iter().map(|it| it.allow.as_ref()));
+    for (path, config) in crate::config::all(spec) {
+        if let Some(block) = llm_block(config) {
+            let list = |name| [path.as_str(), infix(config), name];
+            add_fields(&mut found, list("llm.providers"), block.providers.iter().map(|it| it.allow.as_ref()));
+            add_fields(&mut found, list("llm.models"), block.models.iter().map(|it| it.allow.as_ref()));
+        }
+        let servers = mcp_block(config).into_iter().flat_map(|block| &block.servers);
+        add_fields(&mut found, [path.as_str(), infix(config), "mcp.servers"], servers.map(|it| it.allow.as_ref()));
+    }
+    found
+}
+
+fn add_fields<'s>(
+    found: &mut Vec<(String, &'s Allow)>,
+    [path, infix, list]: [&str; 3],
+    items: impl Iterator<Item = Option<&'s Allow>>,
+) {
+    for (index, allow) in items.enumerate() {
+        found.extend(allow.map(|allow| (format!("{path}{infix}.{list}[{index}].allow"), allow)));
+    }
+}
+
+/// The places where a valid Service can have one.
+pub(crate) fn fields_mut(spec: &mut Spec) -> Vec<&mut Option<Allow>> {
+    let mut found = vec![&mut spec.allow];
+    found.extend(spec.routes.iter_mut().map(|route| &mut route.allow));
+    let (llm, mcp) = spec.config.as_mut().map(blocks_mut).unwrap_or_default();
+    if let Some(Llm { providers, models, .. }) = llm {
+        found.extend(providers.iter_mut().map(|provider| &mut provider.allow));
+        found.extend(models.iter_mut().map(|model| &mut model.allow));
+    }
+    found.extend(mcp.into_iter().flat_map(|block| &mut block.servers).map(|server| &mut server.allow));
+    found
+}
+
+/// Its lists, each with its name and the kind that it names.
+pub fn lists(allow: &Allow) -> [(&'static str, Kind, &[String]); 3] {
+    [
+        ("groups", Kind::Group, &allow.groups),
+        ("users", Kind::User, &allow.users),
+        ("teams", Kind::Namespace, &allow.teams),
+    ]
+}
+
+/// The policies that stand for the `allow`s of a Service as it is written.
+pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
+    let Some(parts) = parts(written) else {
+        // Validation refuses such a Service.
+        return vec![inline(OF_SERVICE, [(Effect::Deny, all(Vec::new()))])];
+    };
+    let own = written.allow.iter().map(|allow| inline(OF_SERVICE, [(Effect::Allow, caller_in(allow))]));
+    own.chain(parts.into_iter().map(Part::into_policy)).collect()
+}
+
+/// Writes the `allow`s of `written` out in `long`, which began as a copy of it and still has its `providers`.
+pub(crate) fn expand(written: &Spec, long: &mut Cow<'_, Spec>) {
+    let policies = policies(written);
+    if policies.is_empty() {
+        return;
+    }
+    let long = long.to_mut();
+    long.authorization.get_or_insert_default().inline_policies.extend(policies);
+    models::restrict_targets(written, long);
+    fields_mut(long).into_iter().for_each(|field| *field = None);
+}
+
+/// The path within a target's `condition` from which a path of the long form stems, if that differs.
+pub(crate) fn written_path(written: &Spec, path: &str) -> Option<String> {
+    let is_wrapped = path.contains(".targets[") && path.contains(models::WRAPPED) && models::has_allow(written);
+    is_wrapped.then(|| path.replacen(models::WRAPPED, ".condition", 1))
+}
+
+/// The models that lead to a target of another model with an `allow`.
+pub fn overlaps(written: &Spec) -> Vec<Overlap> {
+    models::Access::of(written).map(|access| access.overlaps).unwrap_or_default()
+}
+
+/// Whether the rules of a Service would take too long to make or to compile.
+pub(crate) fn is_too_large(written: &Spec) -> bool {
+    parts(written).is_none()
+}
+
+/// A route, provider, model or server with an `allow`.
+struct Part<'s> {
+    path: String,
+    allow: &'s Allow,
+    /// The requests that it allows to those listed.
+    opens: Vec<Condition>,
+    /// The requests that it denies to all others.
+    closes: Vec<Condition>,
+}
+
+impl Part<'_> {
+    /// The caller comes first in each rule, so that a caller's plan keeps only one of the two.
+    fn into_policy(self) -> InlinePolicy {
+        let caller = caller_in(self.allow);
+        let denies = all(vec![none(vec![caller.clone()]), any(self.closes)]);
+        inline(&self.path, [(Effect::Deny, denies), (Effect::Allow, all(vec![caller, any(self.opens)]))])
+    }
+}
+
+fn inline(path: &str, rules: impl IntoIterator<Item = (Effect, Condition)>) -> InlinePolicy {
+    let rules = rules.into_iter().map(|(effect, condition)| Rule {
+        name: path.to_owned(),
+        effect: effect.into(),
+        priority: if effect == Effect::Deny { STRONGEST } else { WEAKEST },
+        condition: Some(condition),
+        ..Rule::default()
+    });
+    InlinePolicy { name: path.to_owned(), spec: Some(policy::Spec { rules: rules.collect(), ..Default::default() }) }
+}
+
+/// `None` if they are too large.
+fn parts(spec: &Spec) -> Option<Vec<Part<'_>>> {
+    match fields(spec).len() {
+        0 => return Some(Vec::new()),
+        1..=FIELDS_MAX => {}
+        _ => return None,
+    }
+    let mut parts = routes(spec);
+    parts.extend(models::Access::of(spec)?.parts);
+    parts.extend(spec.config.iter().flat_map(servers));
+    Some(parts)
+}
+
+fn routes(spec: &Spec) -> Vec<Part<'_>> {
+    // At a Service of mode GRPC, a request that is no call still has a path.
+    let matches = |under: fn(Mode, &str) -> String, path: &str| {
+        any([spec.mode(), Mode::Http].map(|mode| cel(under(mode, path))).into())
+    };
+    let routes = spec.routes.iter().enumerate();
+    let routes: Vec<_> =
+        routes.filter_map(|(index, route)| Some((index, route.path.as_str(), route.allow.as_ref()?))).collect();
+    let mut parts = Vec::new();
+    for &(index, path, allow) in &routes {
+        let is_inner = |other: &str| other != path && is_under(&other.to_ascii_lowercase(), &path.to_ascii_lowercase());
+        let inner = routes.iter().map(|(_, other, _)| *other).filter(|other| is_inner(other));
+        let outside_inner = none(inner.map(|other| matches(under, other)).collect());
+        parts.push(Part {
+            path: format!("spec.routes[{index}].allow"),
+            allow,
+            opens: vec![all(vec![matches(under, path), outside_inner.clone()])],
+            // Many frameworks serve `/ADMIN` as `/admin`.
+            closes: vec![all(vec![matches(under_in_any_case, path), outside_inner])],
+        });
+    }
+    parts
+}
+
+fn servers(config: &Config) -> Vec<Part<'_>> {
+    let mut parts = Vec::new();
+    for (index, server) in mcp_block(config).into_iter().flat_map(|block| &block.servers).enumerate() {
+        let Some(allow) = &server.allow else { continue };
+        let requests = vec![cel(format!("ctx.request.mcp.server == {}", literal(mcp::server_name(server))))];
+        let path = format!("spec.config{}.mcp.servers[{index}].allow", infix(config));
+        parts.push(Part { path, allow, opens: requests.clone(), closes: requests });
+    }
+    parts
+}
+
+/// What stands in a path between a configuration and its `llm` or `mcp`.
+fn infix(config: &Config) -> &'static str {
+    if matches!(config.r#type, Some(Type::Http(_))) { ".http" } else { "" }
+}
+
+fn llm_block(config: &Config) -> Option<&Llm> {
+    if let Some(Type::Llm(block)) = &config.r#type { Some(&**block) } else { crate::llm::block(config) }
+}
+
+fn mcp_block(config: &Config) -> Option<&Mcp> {
+    if let Some(Type::Mcp(block)) = &config.r#type { Some(&**block) } else { mcp::block(config) }
+}
+
+fn blocks_mut(config: &mut Config) -> (Option<&mut Llm>, Option<&mut Mcp>) {
+    match &mut config.r#type {
+        Some(Type::Llm(block)) => (Some(&mut **block), None),
+        Some(Type::Mcp(block)) => (None, Some(&mut **block)),
+        Some(Type::Http(http)) => (http.llm.as_deref_mut(), http.mcp.as_deref_mut()),
+        _ => (None, None),
+    }
+}

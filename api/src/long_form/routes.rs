@@ -1,0 +1,128 @@
+//! `routes` is a short form of named configurations, and of rules that choose them by path.
+
+use std::cmp::Reverse;
+
+use super::upstream;
+use crate::{
+    config::DEFAULT,
+    core::{
+        Condition, condition,
+        service::{
+            Spec,
+            spec::{
+                Config, Mode, PathRoute,
+                config::{
+                    Http, Type,
+                    http::{Response, response},
+                },
+                dynamic_config::{Rule, rule},
+            },
+        },
+    },
+};
+
+/// The most that a Service can have.
+pub(crate) const ROUTES_MAX: usize = 64;
+/// The configuration for the paths that have no upstream.
+const NO_ROUTE: &str = "no-route";
+
+/// A route's path without its last slash. That of `/` is empty.
+pub(crate) fn prefix(path: &str) -> &str {
+    path.trim_end_matches('/')
+}
+
+/// Whether the route `outer` has all the paths of `inner`.
+pub fn is_under(inner: &str, outer: &str) -> bool {
+    inner.strip_prefix(prefix(outer)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// A CEL expression for the requests under a route's path.
+pub fn under(mode: Mode, path: &str) -> String {
+    format!("({})", alternatives(request_path(mode), path).join(" || "))
+}
+
+/// The same for an upstream that ignores the case of letters.
+pub fn under_in_any_case(mode: Mode, path: &str) -> String {
+    let subject = format!("{}.lowerAscii()", request_path(mode));
+    format!("({})", alternatives(&subject, &path.to_ascii_lowercase()).join(" || "))
+}
+
+fn request_path(mode: Mode) -> &'static str {
+    if mode == Mode::Grpc { "ctx.request.grpc.http.path" } else { "ctx.request.http.path" }
+}
+
+fn alternatives(subject: &str, path: &str) -> Vec<String> {
+    // A string of JSON is one of CEL.
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    match prefix(path) {
+        "" => vec!["true".to_owned()],
+        prefix => vec![
+            format!("{subject} == {}", quoted(prefix)),
+            format!("{subject}.startsWith({})", quoted(&format!("{prefix}/"))),
+        ],
+    }
+}
+
+/// The routes that become configurations, each with its position. The others leave their requests to the enclosing route.
+pub(crate) fn with_upstream(written: &Spec) -> impl Iterator<Item = (usize, &PathRoute)> {
+    written.routes.iter().enumerate().take(ROUTES_MAX).filter(|(_, route)| !route.upstream.is_empty())
+}
+
+/// Adds the configurations and rules to `long`, which has its mode and its own upstream already.
+pub(super) fn expand(written: &Spec, long: &mut Spec) {
+    let mut routes: Vec<_> = with_upstream(written).map(|(index, route)| (format!("route-{index}"), route)).collect();
+    if routes.is_empty() {
+        return;
+    }
+    let subject = request_path(long.mode());
+    let serves_rest = long.config.as_ref().is_some_and(|config| config.upstream.is_some())
+        || routes.iter().any(|(_, route)| prefix(&route.path).is_empty());
+    let dynamic = long.dynamic_config.get_or_insert_default();
+    for (name, route) in &routes {
+        // With the parent, no route escapes the Service's plugins and limits.
+        let mut config = Config { name: name.clone(), parent: DEFAULT.to_owned(), ..Config::default() };
+        upstream::mount(&mut config, prefix(&route.path), &route.upstream);
+        dynamic.configs.push(config);
+    }
+    routes.sort_by_key(|(_, route)| Reverse(prefix(&route.path).len()));
+    for (name, route) in &routes {
+        // The router's index decides each alternative without evaluating it, but not an `||` of them.
+        let conditions = alternatives(subject, &route.path).into_iter().map(condition::Type::Match);
+        dynamic.rules.extend(conditions.map(|condition| choose(name, condition)));
+    }
+    if !serves_rest {
+        dynamic.configs.push(not_found());
+        dynamic.rules.push(choose(NO_ROUTE, condition::Type::MatchAny(true)));
+    }
+}
+
+fn choose(name: &str, condition: condition::Type) -> Rule {
+    Rule {
+        condition: Some(Condition { r#type: Some(condition) }),
+        r#type: Some(rule::Type::ConfigName(name.to_owned())),
+    }
+}
+
+fn not_found() -> Config {
+    let direct = response::Direct {
+        status_code: 404,
+        content_type: "text/plain".to_owned(),
+        r#type: Some(response::direct::Type::Inline("No route matches this path.\n".to_owned())),
+    };
+    let http = Http { response: Some(Response { r#type: Some(response::Type::Direct(direct)) }), ..Http::default() };
+    Config { name: NO_ROUTE.to_owned(), r#type: Some(Type::Http(http)), ..Config::default() }
+}
+
+/// The written field from which a path in a route's configuration stems.
+pub(super) fn written_path(written: &Spec, path: &str) -> Option<String> {
+    with_upstream(written).next()?;
+    let (index, rest) = path.strip_prefix("spec.dynamicConfig.configs[")?.split_once(']')?;
+    let named = written.dynamic_config.as_ref().map_or(0, |dynamic| dynamic.configs.len());
+    let index = index.parse::<usize>().ok()?.checked_sub(named)?;
+    Some(match (with_upstream(written).nth(index), rest) {
+        (None, _) => "spec.routes".to_owned(),
+        (Some((index, _)), "" | ".name") => format!("spec.routes[{index}]"),
+        (Some((index, _)), ".upstream" | ".upstream.url") => format!("spec.routes[{index}].upstream"),
+        (Some(_), inherited) => format!("spec.config{inherited}"),
+    })
+}

@@ -1,0 +1,62 @@
+//! Mistakes in the short fields of a Service that only its text shows.
+
+use prost_reflect::{FieldDescriptor, MessageDescriptor};
+
+use super::{
+    scalar::{self, Scalar},
+    tree::{Content, Node},
+};
+
+const SERVICE: &str = "octelium.api.main.core.v1.Service.";
+
+/// Why `isPublic: false` is refused. Once it is read, it can't be told from the default.
+pub(super) const NOT_PRIVATE: &str = "a Service in the short form has a URL, and its callers still log in; for one that only \
+                                      tunnels reach, write `mode`, and `config.upstream.url` in place of `upstream` or `routes`";
+
+/// What to write instead, if the value of a short field has the wrong shape.
+pub(super) fn wrong_shape(field: &FieldDescriptor, node: &Node<'_>) -> Option<&'static str> {
+    let is_mapping = matches!(node.content, Content::Mapping(_));
+    let is_list = matches!(node.content, Content::List(_));
+    // An empty text, as an unset variable leaves it, would send a route's requests to another upstream.
+    let is_text = || matches!(scalar::scalar(node), Some(Scalar::Text(text)) if !text.is_empty());
+    let is_allow = || field.kind().as_message().is_some_and(|it| it.full_name().ends_with(".Service.Spec.Allow"));
+    Some(match field.full_name().strip_prefix(SERVICE)? {
+        "Spec.upstream" if is_mapping || is_list => {
+            "expected one URL, like `upstream: http://10.0.0.5:8080`; `url`, `loadbalance` and the like belong in \
+             `spec.config.upstream`"
+        }
+        "Spec.upstream" | "Spec.PathRoute.upstream" if !is_text() => {
+            "expected one URL, like `upstream: http://10.0.0.5:8080`"
+        }
+        "Spec.routes" if !is_list => "expected a list, like `[{path: /api, upstream: \"http://10.0.0.5:8080\"}]`",
+        "Spec.route" if is_list => "only Kubernetes' routes write this; did you mean `routes`?",
+        "Spec.Allow.groups" | "Spec.Allow.users" | "Spec.Allow.teams" if !is_list => {
+            "expected a list of names in brackets, like `[one, another]`"
+        }
+        _ if !is_mapping && is_allow() => {
+            "expected `groups`, `users` or `teams`, like `allow: {groups: [developers]}`; `{}` admits nobody"
+        }
+        _ => return None,
+    })
+}
+
+/// The end of the error message for an unknown key that other proxies have.
+pub(super) fn hint(message: &MessageDescriptor, key: &str) -> Option<&'static str> {
+    Some(match (message.full_name().strip_prefix(SERVICE)?, key) {
+        ("Spec" | "Spec.PathRoute", "url" | "to" | "target" | "backend") => "; did you mean `upstream`?",
+        ("Spec" | "Spec.PathRoute", "basePath") => "; it is part of `upstream`, like `http://10.0.0.5:8080/api/v2`",
+        ("Spec.Config.LLM.ModelRoute.Target", "provider") => "; `config` takes the name of the provider",
+        ("Spec.Config.LLM.ModelRoute", "fallback" | "fallbacks") => {
+            "; list fallbacks in `targets`, after the first choice"
+        }
+        ("Spec", "paths" | "locations") => "; did you mean `routes`?",
+        ("Spec.PathRoute", "prefix" | "pathPrefix" | "match" | "location") => "; did you mean `path`?",
+        ("Spec.PathRoute", "stripPrefix" | "removePrefix" | "addPrefix" | "rewrite") => {
+            "; a path in `upstream` replaces the prefix, so `http://10.0.0.5:8080/` removes it"
+        }
+        ("Spec.Allow", "email" | "emails" | "domain" | "domains" | "methods" | "roles") => {
+            "; `allow` has `groups`, `users` and `teams`, and other conditions need a Policy"
+        }
+        _ => return None,
+    })
+}

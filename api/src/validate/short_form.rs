@@ -1,0 +1,177 @@
+//! `upstream` and `routes` as they are written, and the long fields that can't stand beside them.
+
+use std::collections::HashSet;
+
+use super::{Report, url};
+use crate::{
+    core::service::{
+        Spec,
+        spec::{
+            Mode,
+            config::{Http, Type, upstream::Type as Long},
+        },
+    },
+    long_form::{self, routes, upstream},
+};
+
+const PATH_BYTES_MAX: usize = 256;
+const SCHEMES: [&str; 7] = ["http", "https", "ws", "wss", "h2c", "grpc", "grpcs"];
+
+/// Returns whether they are valid. If not, the long form would repeat their faults in terms that nobody wrote.
+pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
+    if spec.upstream.is_empty() && spec.routes.is_empty() {
+        return true;
+    }
+    let (mode, earlier) = (long_form::mode(spec), report.list.len());
+    let field = if spec.upstream.is_empty() { "spec.routes" } else { "spec.upstream" };
+    if !matches!(mode, Mode::Http | Mode::Web | Mode::Grpc | Mode::Llm | Mode::Mcp) {
+        report.add(field, "needs `spec.mode` HTTP, WEB, GRPC, LLM or MCP");
+    }
+    if crate::route::is_routed(spec) {
+        report.add(field, "can't stand beside `spec.route` or `spec.listeners`, which Kubernetes' routes write");
+    }
+    if !spec.upstream.is_empty() {
+        own_upstream(spec, mode, report);
+    }
+    if !spec.routes.is_empty() && report.count("spec.routes", spec.routes.len(), routes::ROUTES_MAX) {
+        let has_block = http(spec).is_some_and(|http| http.llm.is_some() || http.mcp.is_some());
+        if has_block || matches!(mode, Mode::Llm | Mode::Mcp) {
+            report
+                .add("spec.routes", "models and MCP servers aren't chosen by path; use `llm.models` or `mcp.servers`");
+        } else {
+            (0..spec.routes.len()).for_each(|index| route(spec, index, report));
+            beside_routes(spec, report);
+        }
+    }
+    report.list.len() == earlier
+}
+
+fn http(spec: &Spec) -> Option<&Http> {
+    match spec.config.as_ref()?.r#type.as_ref()? {
+        Type::Http(http) => Some(http),
+        _ => None,
+    }
+}
+
+/// The long field that says where requests go, if there is one.
+fn long_upstream(spec: &Spec) -> Option<&'static str> {
+    Some(match spec.config.as_ref()?.upstream.as_ref()?.r#type.as_ref()? {
+        Long::Url(_) => "spec.config.upstream.url",
+        Long::Loadbalance(_) => "spec.config.upstream.loadbalance",
+        Long::Container(_) => "spec.config.upstream.container",
+        Long::KubernetesService(_) => "spec.config.upstream.kubernetesService",
+    })
+}
+
+/// The same in either form.
+fn any_upstream(spec: &Spec) -> Option<&'static str> {
+    if spec.upstream.is_empty() { long_upstream(spec) } else { Some("spec.upstream") }
+}
+
+fn response(spec: &Spec) -> Option<&'static str> {
+    http(spec)?.response.as_ref().map(|_| "spec.config.http.response")
+}
+
+fn rewrite(spec: &Spec) -> Option<&'static str> {
+    http(spec)?.path.as_ref().map(|_| "spec.config.http.path")
+}
+
+fn rules(spec: &Spec) -> Option<&'static str> {
+    spec.dynamic_config.as_ref()?.rules.first().map(|_| "spec.dynamicConfig.rules")
+}
+
+fn conflicts(short: &str, long: [Option<&str>; 3], report: &mut Report) {
+    for long in long.into_iter().flatten() {
+        report.add(short, format!("can't stand beside `{long}`, which also says where requests go; keep one"));
+    }
+}
+
+fn own_upstream(spec: &Spec, mode: Mode, report: &mut Report) {
+    let url = upstream::url(&spec.upstream);
+    check_url(&url, mode).unwrap_or_else(|message| report.add("spec.upstream", message));
+    let has_base_path = !matches!(upstream::split(&url).1, "" | "/");
+    conflicts("spec.upstream", [long_upstream(spec), response(spec), rewrite(spec).filter(|_| has_base_path)], report);
+}
+
+fn check_url(text: &str, mode: Mode) -> Result<(), String> {
+    match text.split_once("://") {
+        None => return Err("needs a scheme or a port, like `https://api.example.com` or `10.0.0.5:8080`".to_owned()),
+        Some((scheme, _)) if !SCHEMES.iter().any(|known| known.eq_ignore_ascii_case(scheme)) => {
+            return Err(format!("expected one of the schemes {}", SCHEMES.join(", ")));
+        }
+        Some(_) => {}
+    }
+    match url::strict(text)?.1 {
+        _ if mode == Mode::Mcp => url::mcp_server(text).map(drop),
+        tail if tail.contains('?') => Err("can't have a query; the upstream gets the caller's".to_owned()),
+        tail if tail.contains('*') => Err("needs no `*`: the rest of the caller's path is appended".to_owned()),
+        _ => url::provider(text).map(drop),
+    }
+}
+
+fn route(spec: &Spec, index: usize, report: &mut Report) {
+    let (route, at) = (&spec.routes[index], format!("spec.routes[{index}]"));
+    if !route.upstream.is_empty()
+        && let Err(message) = check_url(&upstream::url(&route.upstream), Mode::Http)
+    {
+        report.add(&format!("{at}.upstream"), message);
+    }
+    if let Err(message) = check_path(&route.path) {
+        return report.add(&format!("{at}.path"), message);
+    }
+    let prefix = routes::prefix(&route.path);
+    let mut earlier = spec.routes[..index].iter();
+    if let Some(same) = earlier.position(|other| routes::prefix(&other.path).eq_ignore_ascii_case(prefix)) {
+        report.add(&format!("{at}.path"), format!("is the path of `spec.routes[{same}]` too; make them one route"));
+    }
+    if route.upstream.is_empty() {
+        // Its `allow` may also be there for the routes under it.
+        let overlaps = |other: &str| routes::is_under(&route.path, other) || routes::is_under(other, &route.path);
+        let is_served = any_upstream(spec).or(response(spec)).or(rules(spec)).is_some()
+            || routes::with_upstream(spec).any(|(_, other)| overlaps(&other.path));
+        if !is_served {
+            report.add(&format!("{at}.upstream"), "missing, and the Service has no `upstream` either");
+        } else if route.allow.is_none() {
+            report.add(&at, "changes nothing; give it `upstream` or `allow`");
+        }
+    } else if let Some(field) = any_upstream(spec).filter(|_| prefix.is_empty()) {
+        report.add(&format!("{at}.upstream"), format!("the route `/` leaves no path for `{field}`; keep one"));
+    }
+}
+
+/// A pattern that was taken literally would match nothing, and so its `allow` would protect nothing.
+fn check_path(path: &str) -> Result<(), String> {
+    if path.is_empty() {
+        return Err("missing: a prefix like `/api`".to_owned());
+    }
+    if path.len() > PATH_BYTES_MAX {
+        return Err(format!("has {} bytes; at most {PATH_BYTES_MAX}", path.len()));
+    }
+    if path.contains(['*', '{', '(', '[', '^', '|']) || path.contains("/:") || path.ends_with('$') {
+        return Err("is a prefix, not a pattern: `/api` matches `/api` and all paths under it".to_owned());
+    }
+    url::canonical_path(path)?;
+    if path.contains(",/") {
+        return Err("is one prefix; write a route for each".to_owned());
+    }
+    if path.contains(['%', ';']) || path.split('/').any(|segment| segment.ends_with('.')) {
+        return Err("can't have `%`, `;` or a dot at the end of a segment, which servers read differently".to_owned());
+    }
+    Ok(())
+}
+
+fn beside_routes(spec: &Spec, report: &mut Report) {
+    let texts: Vec<_> = routes::with_upstream(spec).map(|(_, route)| route.upstream.as_str()).collect();
+    if texts.is_empty() {
+        return;
+    }
+    conflicts("spec.routes", [rules(spec), response(spec), rewrite(spec)], report);
+    let texts = texts.into_iter().chain([spec.upstream.as_str()]).filter(|text| !text.is_empty());
+    let origins: HashSet<_> = texts.map(|text| upstream::split(&upstream::url(text)).0.to_ascii_lowercase()).collect();
+    let has_several = origins.len() > 1 || long_upstream(spec).is_some();
+    if has_several && http(spec).is_some_and(|http| http.auth.is_some()) {
+        let message = "would send the credential of `spec.config.http.auth` to several servers; give each its own \
+                       Service, or use `dynamicConfig`";
+        report.add("spec.routes", message);
+    }
+}

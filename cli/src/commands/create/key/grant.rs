@@ -1,0 +1,256 @@
+//! What a key of `--model` or `--service` reaches, and what would keep it from working there.
+
+use anyhow::bail;
+use octelium_api::{
+    Kind, Object,
+    control::{ExplainRequestRequest, ListPricesRequest, SampleCaller, SampleRequest, explanation::Verdict},
+    core::{
+        Service,
+        service::{
+            Spec,
+            spec::{
+                Allow,
+                config::{
+                    llm::{ModelRoute, model_route::Target},
+                    upstream,
+                },
+            },
+        },
+    },
+    llm::{self, catalog},
+    long_form, name,
+    origin::Origin,
+    suggest::did_you_mean,
+    team::{self, Team},
+};
+
+use super::Arguments;
+use crate::{
+    commands::create::{self, change, model_service},
+    exit::{self, Exit},
+    names, output,
+    session::Cluster,
+};
+
+/// A Service that the key could be for.
+struct Candidate {
+    name: String,
+    /// As it is written. A team's owners can't read the Services that are shared with them.
+    spec: Option<Box<Spec>>,
+    /// The names that it serves, which may end with `*`.
+    served: Vec<String>,
+    /// The models of the team's share; empty for all.
+    shared: Vec<String>,
+}
+
+/// Returns the name of the key's Service.
+///
+/// # Errors
+/// If none or several serve its models, or it could never call one of them.
+pub async fn service(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<String> {
+    let (all, models) = (Box::pin(candidates(cluster, arguments)).await?, &arguments.model);
+    let hint = |model: &str| {
+        let names = all.iter().flat_map(|it| it.served.iter().filter(move |name| team::covers(&it.shared, name)));
+        did_you_mean(model, names.map(String::as_str).filter(|name| !name.ends_with('*')))
+    };
+    if let Some(model) = models.iter().find(|model| all.iter().all(|it| it.entry(model).is_none())) {
+        let place = match (&arguments.service, arguments.team()) {
+            (Some(service), _) => format!(" for this key at Service `{service}`"),
+            (None, Some(team)) => format!(" among the Services and shares of team `{team}`"),
+            (None, None) => String::new(),
+        };
+        let hint = match hint(model) {
+            hint if hint.is_empty() => {
+                "; `octeliumctl get models` lists them, and `octeliumctl create model` adds one".to_owned()
+            }
+            hint => hint,
+        };
+        return Err(exit::Error::new(Exit::NotFound, format!("there is no model `{model}`{place}{hint}")).into());
+    }
+    let mut fitting: Vec<_> = all.iter().filter(|it| models.iter().all(|model| it.entry(model).is_some())).collect();
+    let is_exact = |it: &&Candidate| models.iter().all(|model| it.served.contains(model));
+    if fitting.iter().any(is_exact) {
+        fitting.retain(is_exact);
+    }
+    let chosen = match fitting.as_slice() {
+        [only] => *only,
+        [] => bail!("no Service has all of these models; create a key for each Service"),
+        several => {
+            let names = several.iter().map(|it| it.name.as_str());
+            return Err(model_service::several(&format!("`{}`", models.join("`, `")), names).into());
+        }
+    };
+    if name::suffix(&chosen.name) == Some(name::API_NAMESPACE) {
+        bail!("a key with --service administers nothing; for the control API, pass --user and --policy");
+    }
+    if chosen.spec.as_deref().is_some_and(|spec| !long_form::is_public(spec)) {
+        bail!("keys work only at public Services; run `octeliumctl set service {} spec.isPublic=true`", chosen.name);
+    }
+    for model in models {
+        let (entry, hint) = (chosen.entry(model).unwrap_or_default(), hint(model));
+        if entry != model.as_str() && !hint.is_empty() {
+            output::warning(&format!("only the wildcard `{entry}` serves `{model}`{hint}"));
+        }
+        let Some(spec) = &chosen.spec else { continue };
+        check_allow(spec, entry, arguments)?;
+        if !model.ends_with('*') {
+            Box::pin(check_prices(cluster, chosen, model, arguments.budget.is_some())).await?;
+        }
+    }
+    Ok(chosen.name.clone())
+}
+
+async fn candidates(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<Candidate>> {
+    let wanted = arguments.service.as_deref().map(name::canonical_service);
+    let Some(team_name) = arguments.team() else {
+        return Ok(match &wanted {
+            Some(name) => vec![Candidate::of(&names::find(cluster, Kind::Service, name).await?)],
+            None => model_service::outside_teams(cluster).await?.iter().map(Candidate::of).collect(),
+        });
+    };
+    let namespace = create::team::find(cluster, team_name).await?;
+    let services = change::readable(cluster, Kind::Service).await?;
+    let own = services.iter().filter(|service| name::suffix(service.name()) == Some(team_name));
+    let mut all: Vec<_> = own.map(Candidate::of).collect();
+    for share in Team::of(&namespace).into_iter().flat_map(|team| &team.spec.shared_services) {
+        let (name, shared) = (name::canonical_service(&share.name), share.models.clone());
+        all.push(match services.iter().find(|service| service.name() == name) {
+            Some(service) => Candidate { shared, ..Candidate::of(service) },
+            None if shared.is_empty() && share.tools.is_empty() && share.operations.is_empty() => {
+                Candidate { name, spec: None, served: vec!["*".to_owned()], shared }
+            }
+            None => Candidate { name, spec: None, served: shared.clone(), shared },
+        });
+    }
+    if let Some(wanted) = wanted {
+        all.retain(|candidate| candidate.name == wanted);
+        if all.is_empty() {
+            let text = format!("Service `{wanted}` is neither of team `{team_name}` nor shared with it");
+            return Err(exit::Error::new(Exit::NotFound, text).into());
+        }
+    }
+    Ok(all)
+}
+
+impl Candidate {
+    fn of(object: &Object) -> Self {
+        let spec = Service::try_from(object.clone()).ok().and_then(|service| service.spec).unwrap_or_default();
+        let mut served: Vec<_> = models(&long_form::expanded(&spec)).map(|model| model.name.clone()).collect();
+        // Without `models`, its upstream gets every name.
+        if served.is_empty() && model_service::serves_models(object) {
+            served.push("*".to_owned());
+        }
+        Self { name: object.name().to_owned(), spec: Some(Box::new(spec)), served, shared: Vec::new() }
+    }
+
+    /// The name under which it serves a model: the same, else the longest wildcard, else one that a wildcard `model` covers.
+    fn entry(&self, model: &str) -> Option<&str> {
+        let served = || self.served.iter().map(String::as_str);
+        let covering = served().filter(|name| catalog::matches(name, model));
+        let best = covering.max_by_key(|name| (*name == model, name.len()));
+        best.or_else(|| served().find(|name| catalog::matches(model, name)))
+            .filter(|_| team::covers(&self.shared, model))
+    }
+}
+
+fn models(spec: &Spec) -> impl Iterator<Item = &ModelRoute> {
+    llm::written_blocks(spec).flat_map(|(_, block)| &block.models)
+}
+
+/// An `allow` on a model or provider denies everyone else. What only the server knows of a User is left to [`rehearse`].
+fn check_allow(spec: &Spec, entry: &str, arguments: &Arguments) -> anyhow::Result<()> {
+    let long = long_form::expanded(spec);
+    let may_be_in_team = arguments.team().is_some() || !arguments.group.is_empty();
+    let denies = |allow: &&Allow| {
+        let is_listed =
+            allow.users.contains(&arguments.name) || arguments.group.iter().any(|it| allow.groups.contains(it));
+        let may_be_listed = arguments.user.is_some() || (may_be_in_team && !allow.teams.is_empty());
+        !is_listed && !may_be_listed
+    };
+    let at_provider = |target: &Target| {
+        let mut providers = spec.config.iter().flat_map(llm::providers::in_config);
+        providers.find(|it| model_service::provider_name(it) == target.config)?.allow.as_ref().filter(denies)
+    };
+    let targets = models(&long).filter(|model| model.name == entry).flat_map(|model| &model.targets);
+    let of_providers: Option<Vec<_>> = targets.map(at_provider).collect();
+    let of_model = models(spec).find(|model| model.name == entry).and_then(|model| model.allow.as_ref());
+    let (holder, allow) = match (of_model, of_providers.and_then(|all| all.first().copied())) {
+        (Some(allow), _) if denies(&allow) => ("the model", allow),
+        (None, Some(allow)) => ("the provider of", allow),
+        _ => return Ok(()),
+    };
+    let advice = match (allow.groups.first(), allow.users.first(), allow.teams.first()) {
+        (Some(group), ..) => format!("pass `--group {group}`, or --user with someone whom it admits"),
+        (_, Some(user), _) => format!("pass `--user {user}`"),
+        (.., Some(team)) => format!("give the key a name that ends with `.{team}`"),
+        _ => "it is empty, so change it with `octeliumctl edit service`".to_owned(),
+    };
+    bail!("{holder} `{entry}` has its own `allow`, which would deny the key's new User: {advice}")
+}
+
+/// Under a Budget, the gateway skips the targets that have no price.
+async fn check_prices(cluster: &mut Cluster, chosen: &Candidate, model: &str, has_budget: bool) -> anyhow::Result<()> {
+    let (service, Some(spec), Some(entry)) = (chosen.name.as_str(), &chosen.spec, chosen.entry(model)) else {
+        return Ok(());
+    };
+    let spec = long_form::expanded(spec);
+    let Some(route) = models(&spec).find(|route| route.name == entry) else { return Ok(()) };
+    let matched = entry.strip_suffix('*').and_then(|start| model.strip_prefix(start)).unwrap_or_default();
+    let mut unpriced = Vec::new();
+    for target in route.targets.iter().filter(|target| target.price.is_none() && !reports_costs(&spec, target)) {
+        let own = if target.model.is_empty() { model.to_owned() } else { target.model.replace('*', matched) };
+        let request = ListPricesRequest { service: service.to_owned(), model: own.clone() };
+        // The right to create a key is enough to create one.
+        let Ok(listed) = cluster.control(async |control| control.list_prices(request.clone()).await).await else {
+            return Ok(());
+        };
+        let mut rows = listed.prices.iter().filter(|row| row.provider == target.config && row.model == own);
+        if !listed.is_truncated && rows.all(|row| row.source.is_empty()) {
+            unpriced.push(format!("{}/{own}", target.config));
+        }
+    }
+    let cause = format!("there is no price for {}", unpriced.join(", "));
+    let advice = format!("check the name, or set the target's `price` with `octeliumctl edit service {service}`");
+    if has_budget && unpriced.len() == route.targets.len() {
+        bail!("{cause}, so the budget would refuse every call to `{model}`; {advice}");
+    }
+    if !unpriced.is_empty() {
+        output::warning(&format!("{cause}, so no call that a Budget covers can go there; {advice}"));
+    }
+    Ok(())
+}
+
+fn reports_costs(spec: &Spec, target: &Target) -> bool {
+    let mut configs = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs);
+    let Some(config) = configs.find(|config| config.name == target.config) else { return false };
+    let by_type = llm::block(config).and_then(|block| llm::providers::entry(block.translation.as_ref()?.provider()));
+    let by_host = || {
+        let upstream::Type::Url(url) = config.upstream.as_ref()?.r#type.as_ref()? else { return None };
+        catalog::Provider::at(&Origin::parse(&url.split('/').take(3).collect::<Vec<_>>().join("/"))?.host)
+    };
+    by_type.into_iter().chain(by_host()).any(|provider| provider.billing.states_cost)
+}
+
+/// Warns of the models that the new key can't call. The sample request may differ from the real ones, so the key stays.
+///
+/// # Errors
+/// If the Service lacks a model. A team's owner learns that of a shared Service in no other way.
+pub async fn rehearse(cluster: &mut Cluster, key: &str, service: &str, models: &[String]) -> anyhow::Result<()> {
+    for model in models.iter().filter(|model| !model.ends_with('*')) {
+        let request = ExplainRequestRequest {
+            caller: Some(SampleCaller { key: key.to_owned(), ..SampleCaller::default() }),
+            request: Some(SampleRequest { url: service.to_owned(), model: model.clone(), ..SampleRequest::default() }),
+        };
+        if let Ok(explained) = cluster.control(async |control| control.explain_request(request.clone()).await).await
+            && matches!(explained.verdict(), Verdict::Denied | Verdict::Refused)
+        {
+            if explained.code == "MODEL_UNKNOWN" {
+                return Err(
+                    exit::Error::new(Exit::NotFound, format!("Service `{service}` has no model `{model}`")).into()
+                );
+            }
+            output::warning(&format!("a call to `{model}` with this key would fail. {}", explained.summary));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,243 @@
+//! `create member` and `delete member`. A Group's members name it in their `spec.groups`; a team lists its own.
+
+use anyhow::{Context, bail};
+use clap::{ArgGroup, ValueEnum};
+use octelium_api::{
+    Kind, Object,
+    control::{Change, Membership},
+    core::{Namespace, User},
+};
+
+use super::{
+    change,
+    flags::{self, Deletion},
+    team,
+};
+use crate::{
+    UsageError,
+    commands::{apply::DryRun, get::members},
+    lockout::{self, Forced},
+    names,
+    session::Cluster,
+};
+
+/// Begins a member that is a whole Group.
+const GROUP_PREFIX: &str = "group/";
+
+/// Who is in what.
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("of").required(true).args(["group", "team"])))]
+struct Members {
+    /// A User, by name or address. A team also takes a whole Group, as group/NAME
+    #[arg(required = true, value_name = "USER")]
+    users: Vec<String>,
+    /// The Group
+    #[arg(long)]
+    group: Option<String>,
+    /// The team
+    #[arg(long)]
+    team: Option<String>,
+    /// The role in the team. By default, `create` gives member, and `delete` takes all roles
+    #[arg(long, value_enum, conflicts_with = "group")]
+    role: Option<Role>,
+    #[command(flatten)]
+    lockout: lockout::Force,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Role {
+    Member,
+    Viewer,
+    Owner,
+}
+
+impl Role {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Viewer => "viewer",
+            Self::Owner => "owner",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Edit {
+    Add,
+    Remove,
+}
+
+impl Edit {
+    /// Returns whether the list has changed.
+    fn apply(self, list: &mut Vec<String>, name: &str) -> bool {
+        let was_listed = list.iter().any(|listed| listed == name);
+        match self {
+            Self::Add => list.extend((!was_listed).then(|| name.to_owned())),
+            Self::Remove => list.retain(|listed| listed != name),
+        }
+        was_listed == (self == Self::Remove)
+    }
+}
+
+/// The members to add.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Someone whom you add to a Group stays in it, whatever an identity provider or SCIM says.")]
+pub struct Arguments {
+    #[command(flatten)]
+    members: Members,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+/// The members to remove.
+#[derive(Debug, clap::Args)]
+pub struct DeleteArguments {
+    #[command(flatten)]
+    members: Members,
+    #[command(flatten)]
+    deletion: Deletion,
+}
+
+/// Adds all of the members, or none.
+///
+/// # Errors
+/// If one doesn't exist, or the server refuses.
+pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let Arguments { members, dry_run } = arguments;
+    let (given, place) = (members.names(cluster).await?, members.place());
+    if let Some(group) = &members.group {
+        names::find(cluster, Kind::Group, group).await?;
+    }
+    // A team would take a mistyped name, and keep the role for whoever gets that name.
+    for name in &given {
+        let (kind, name) = kind_and_name(name);
+        names::find(cluster, kind, name).await?;
+    }
+    let added = members.write(cluster, &given, Edit::Add, dry_run).await?;
+    let sentence = |name: &String| match added.contains(name) {
+        true => format!("{name} added to {place}"),
+        false => format!("{name} is already in {place}"),
+    };
+    change::say(dry_run, &Vec::from_iter(given.iter().map(sentence)))
+}
+
+/// Removes the members. One that can't be removed doesn't keep the others in.
+///
+/// # Errors
+/// If one wasn't a member, or stays one in another way.
+pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
+    let DeleteArguments { members, deletion } = arguments;
+    let (given, place) = (members.names(cluster).await?, members.place());
+    let (team, group) = (members.team.as_deref().unwrap_or_default(), members.group.as_deref().unwrap_or_default());
+    // Afterwards, callers who have removed themselves could no longer ask.
+    let Some(before) = deletion.unless_missing(members::list(cluster, team, group).await)? else { return Ok(()) };
+    let team_groups = members.team_groups(cluster, &given).await?;
+    let removed = members.write(cluster, &given, Edit::Remove, &deletion.dry_run).await?;
+    change::say(&deletion.dry_run, &Vec::from_iter(removed.iter().map(|name| format!("{name} removed from {place}"))))?;
+
+    let other_way = |Membership { user, groups, is_from_provider, .. }: &Membership| {
+        let way = match groups.iter().find(|group| team_groups.contains(group)) {
+            Some(group) => format!("Group {group}: run `octeliumctl delete member {user} --group {group}`"),
+            None if *is_from_provider => {
+                "an identity provider: remove them there, or change its `groupRules`".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("{user} is still in {place} through {way}"))
+    };
+    let staying: Vec<_> = before.iter().filter(|member| given.contains(&member.user)).filter_map(other_way).collect();
+    if !staying.is_empty() {
+        bail!("{}", staying.join("; "));
+    }
+    let missing: Vec<_> = given.into_iter().filter(|name| !removed.contains(name)).collect();
+    if !missing.is_empty() {
+        deletion.missing(format!("not in {place}: {}", missing.join(", ")))?;
+    }
+    Ok(())
+}
+
+fn kind_and_name(member: &str) -> (Kind, &str) {
+    member.strip_prefix(GROUP_PREFIX).map_or((Kind::User, member), |group| (Kind::Group, group))
+}
+
+impl Members {
+    fn place(&self) -> String {
+        match (&self.team, self.role) {
+            (Some(team), Some(role)) => format!("team {team} as {}", role.word()),
+            (Some(team), None) => format!("team {team}"),
+            (None, _) => format!("Group {}", self.group.as_deref().unwrap_or_default()),
+        }
+    }
+
+    async fn names(&self, cluster: &mut Cluster) -> anyhow::Result<Vec<String>> {
+        if self.group.is_some() && self.users.iter().any(|name| name.starts_with(GROUP_PREFIX)) {
+            return Err(UsageError("a Group can be in a team, but not in another Group".into()).into());
+        }
+        flags::user_names(cluster, &self.users).await
+    }
+
+    /// The Groups that will still give the role once these members are removed from the team.
+    async fn team_groups(&self, cluster: &mut Cluster, removed: &[String]) -> anyhow::Result<Vec<String>> {
+        let Some(name) = &self.team else { return Ok(Vec::new()) };
+        let namespace = Namespace::try_from(team::find(cluster, name).await?).unwrap_or_default();
+        let spec = namespace.spec.and_then(|spec| spec.team).unwrap_or_default();
+        Ok(octelium_api::team::lists(&spec)
+            .filter(|(field, _)| self.role.is_none_or(|role| field.starts_with(role.word())))
+            .flat_map(|(_, list)| list.groups.clone())
+            .filter(|group| !removed.contains(&format!("{GROUP_PREFIX}{group}")))
+            .collect())
+    }
+
+    /// Returns those of `given` for whom something has changed.
+    async fn write(
+        &self,
+        cluster: &mut Cluster,
+        given: &[String],
+        edit: Edit,
+        dry_run: &DryRun,
+    ) -> anyhow::Result<Vec<String>> {
+        cluster.force(self.lockout.forced().map(|forced| Forced { dry_run: dry_run.is_set(), ..forced }));
+        let mut changed = Vec::new();
+        change::edit(cluster, dry_run, async |cluster: &mut Cluster| {
+            changed.clear();
+            if let Some(name) = &self.team {
+                team::find(cluster, name).await?;
+                let stored = change::editable(cluster, Kind::Namespace, name).await?.context("the team was deleted")?;
+                return Ok(Vec::from_iter(self.edit_team(&stored, given, edit, &mut changed)));
+            }
+            let mut changes = Vec::new();
+            for name in given {
+                let Some(stored) = change::editable(cluster, Kind::User, name).await? else { continue };
+                let mut user = User::try_from(stored.clone()).unwrap_or_default();
+                if edit.apply(&mut user.spec.get_or_insert_default().groups, self.group.as_deref().unwrap_or_default())
+                {
+                    changes.push(change::put(Some(&stored), &user.into()));
+                    changed.push(name.clone());
+                }
+            }
+            Ok(changes)
+        })
+        .await?;
+        Ok(changed)
+    }
+
+    fn edit_team(&self, stored: &Object, given: &[String], edit: Edit, changed: &mut Vec<String>) -> Option<Change> {
+        let mut namespace = Namespace::try_from(stored.clone()).ok()?;
+        let team = namespace.spec.as_mut()?.team.as_mut()?;
+        let chosen = self.role.or((edit == Edit::Add).then_some(Role::Member));
+        let lists =
+            [(Role::Member, &mut team.members), (Role::Viewer, &mut team.viewers), (Role::Owner, &mut team.owners)];
+        for (_, slot) in lists.into_iter().filter(|(role, _)| chosen.is_none_or(|chosen| chosen == *role)) {
+            let list = if edit == Edit::Add { Some(slot.get_or_insert_default()) } else { slot.as_mut() };
+            let Some(list) = list else { continue };
+            for member in given {
+                let (kind, name) = kind_and_name(member);
+                let names = if kind == Kind::Group { &mut list.groups } else { &mut list.users };
+                if edit.apply(names, name) && !changed.contains(member) {
+                    changed.push(member.clone());
+                }
+            }
+        }
+        (!changed.is_empty()).then(|| change::put(Some(stored), &namespace.into()))
+    }
+}

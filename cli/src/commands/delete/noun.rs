@@ -1,0 +1,53 @@
+//! What `delete` removes besides resources.
+
+use crate::{
+    commands::{
+        cache, cluster as nodes, connection, content,
+        create::{member, model, provider, team},
+    },
+    session::Cluster,
+};
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Noun {
+    /// Remove people from a Group or a team
+    #[command(alias = "members")]
+    Member(member::DeleteArguments),
+    /// Delete a team, with the Budgets for it
+    #[command(alias = "teams")]
+    Team(team::DeleteArguments),
+    /// Remove a model from its Service
+    #[command(alias = "models")]
+    Model(model::DeleteArguments),
+    /// Remove a provider from its Service, with the wildcards that it alone serves
+    #[command(alias = "providers")]
+    Provider(model::DeleteArguments),
+    /// Remove a Service's cached responses on all nodes, or those that match every flag
+    #[command(alias = "caches")]
+    Cache(cache::Delete),
+    /// End the connections at a Service or of a User, and ask their providers to revoke the tokens
+    #[command(alias = "connection")]
+    Connections(connection::Delete),
+    /// Erase a User's recorded prompts, answers and conversations for good. Access records stay
+    Content(content::Delete),
+    /// Remove a node permanently. It can join again only as a new node
+    #[command(alias = "nodes")]
+    Node(nodes::Delete),
+}
+
+/// Deletes it.
+///
+/// # Errors
+/// If it doesn't exist, or the server refuses.
+pub async fn run(cluster: &mut Cluster, noun: &Noun) -> anyhow::Result<()> {
+    match noun {
+        Noun::Member(arguments) => Box::pin(member::delete(cluster, arguments)).await,
+        Noun::Team(arguments) => Box::pin(team::delete(cluster, arguments)).await,
+        Noun::Model(arguments) => Box::pin(model::delete(cluster, arguments)).await,
+        Noun::Provider(arguments) => Box::pin(provider::delete(cluster, arguments)).await,
+        Noun::Cache(arguments) => Box::pin(cache::delete(cluster, arguments)).await,
+        Noun::Connections(arguments) => Box::pin(connection::delete(cluster, arguments)).await,
+        Noun::Content(arguments) => Box::pin(content::delete(cluster, arguments)).await,
+        Noun::Node(arguments) => Box::pin(nodes::delete(cluster, arguments)).await,
+    }
+}

@@ -1,0 +1,141 @@
+//! `get models` and `get providers`: parts of the Services that serve language models.
+
+use octelium_api::{
+    Kind, Object,
+    core::service::{
+        Spec,
+        spec::{
+            Allow,
+            config::llm::{ModelRoute, Provider},
+        },
+    },
+    llm, long_form, manifest,
+    meta::CommonListOptions,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::create::model_service::provider_name,
+    kinds,
+    listing::{self, Listing, Row, Verb, View},
+    names, pages,
+    session::Cluster,
+    targets,
+};
+
+/// Which models or providers.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Only those with these names
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// Only those of this Service
+    #[arg(long, value_name = "NAME", value_parser = targets::service_name)]
+    service: Option<String>,
+    #[command(flatten)]
+    view: View,
+}
+
+/// A model or a provider.
+struct Part {
+    name: String,
+    /// Those after its name and its Service.
+    cells: Vec<String>,
+    spec: Value,
+}
+
+/// Prints the models.
+///
+/// # Errors
+/// If there is no such model or Service, or the server refuses.
+pub async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    print(cluster, arguments, verb, "model", &["Name", "Service", "Targets", "Allow"], models_of).await
+}
+
+/// Prints the providers.
+///
+/// # Errors
+/// If there is no such provider or Service, or the server refuses.
+pub async fn providers(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    let columns = ["Name", "Service", "Type", "URL", "Secret", "Allow"];
+    print(cluster, arguments, verb, "provider", &columns, |spec| providers_of(spec).iter().map(provider).collect())
+        .await
+}
+
+async fn print(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    verb: Verb,
+    noun: &str,
+    columns: &[&str],
+    parts: fn(&Spec) -> Vec<Part>,
+) -> anyhow::Result<()> {
+    let services = match &arguments.service {
+        Some(name) => vec![names::find(cluster, Kind::Service, &kinds::full_name(Kind::Service, name)).await?],
+        None => pages::all(cluster, Kind::Service, CommonListOptions::default(), None).await?.items,
+    };
+    let mut all = Vec::new();
+    for object in &services {
+        let Object::Service(service) = object else { continue };
+        all.extend(service.spec.iter().flat_map(parts).map(|part| (object.name().to_owned(), part)));
+    }
+    listing::select(noun, &mut all, &arguments.names, |(_, part)| &part.name)?;
+    let (mut rows, mut items) = (Vec::new(), Vec::new());
+    for (service, Part { name, cells, spec }) in all {
+        items.push(json!({ "name": name, "service": service, "spec": spec }));
+        rows.push(Row::new(&name, [vec![name.clone(), service], cells].concat()).with("Spec", &spec)?);
+    }
+    let empty = &format!("no {noun} found\n");
+    arguments.view.print(verb, Listing { columns, rows, document: json!({ "items": items }), empty })
+}
+
+fn providers_of(spec: &Spec) -> &[Provider] {
+    spec.config.as_ref().map_or(&[], llm::providers::in_config)
+}
+
+/// The written models, and then those that providers add.
+fn models_of(spec: &Spec) -> Vec<Part> {
+    let mut all: Vec<_> = llm::written_blocks(spec)
+        .flat_map(|(_, block)| &block.models)
+        .map(|one| model(one, one.allow.as_ref()))
+        .collect();
+    let providers = providers_of(spec);
+    if providers.is_empty() {
+        return all;
+    }
+    for added in llm::written_blocks(&long_form::expanded(spec)).flat_map(|(_, block)| &block.models) {
+        if all.iter().all(|known| known.name != added.name) {
+            let source =
+                providers.iter().find(|one| added.name.strip_suffix("/*") == Some(provider_name(one).as_str()));
+            all.push(model(added, source.and_then(|one| one.allow.as_ref())));
+        }
+    }
+    all
+}
+
+fn model(model: &ModelRoute, allow: Option<&Allow>) -> Part {
+    let targets = model.targets.iter().map(|target| {
+        let at_provider = if target.model.is_empty() { &model.name } else { &target.model };
+        format!("{}/{at_provider}", if target.config.is_empty() { "default" } else { &target.config })
+    });
+    let cells = vec![targets.collect::<Vec<_>>().join(","), admitted(allow)];
+    Part { name: model.name.clone(), cells, spec: manifest::message_to_json(model) }
+}
+
+fn provider(provider: &Provider) -> Part {
+    let usual_url = || llm::providers::entry(provider.r#type())?.origin.clone();
+    let cells = vec![
+        provider.r#type().as_str_name().to_owned(),
+        if provider.url.is_empty() { usual_url().unwrap_or_default() } else { provider.url.clone() },
+        provider.from_secret.clone(),
+        admitted(provider.allow.as_ref()),
+    ];
+    Part { name: provider_name(provider), cells, spec: manifest::message_to_json(provider) }
+}
+
+fn admitted(allow: Option<&Allow>) -> String {
+    let Some(Allow { groups, users, teams }) = allow else { return String::new() };
+    let lists = [("group", groups), ("user", users), ("team", teams)].into_iter();
+    let all: Vec<_> = lists.flat_map(|(noun, names)| names.iter().map(move |name| format!("{noun}/{name}"))).collect();
+    if all.is_empty() { "nobody".to_owned() } else { all.join(",") }
+}

@@ -1,0 +1,55 @@
+//! `get teams`: the Namespaces that have a team.
+
+use clap_complete::ArgValueCompleter;
+use octelium_api::{Kind, Object, core::namespace::spec::team::Members, manifest, meta::CommonListOptions, team::Team};
+
+use crate::{
+    listing::{self, Listing, Row, Verb, View},
+    names, output, pages,
+    session::Cluster,
+};
+
+const COLUMNS: [&str; 6] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Locked"];
+
+/// Which teams.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    /// Only the teams with these names
+    #[arg(value_name = "NAME", add = ArgValueCompleter::new(names::complete))]
+    names: Vec<String>,
+    #[command(flatten)]
+    view: View,
+}
+
+/// Prints them. As JSON or YAML, they are Namespaces, which `apply` takes.
+///
+/// # Errors
+/// If there is no such team, or the server refuses.
+pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    let mut all = Vec::new();
+    if arguments.names.is_empty() {
+        all = pages::all(cluster, Kind::Namespace, CommonListOptions::default(), None).await?.items;
+    }
+    for name in &arguments.names {
+        all.push(names::find(cluster, Kind::Namespace, name).await?);
+    }
+    all.retain(|namespace| Team::of(namespace).is_some());
+    listing::select("team", &mut all, &arguments.names, Object::name)?;
+    let document = if arguments.names.len() == 1 { output::object(&all[0]) } else { output::list(all.iter()) };
+    let rows = all.iter().filter_map(Team::of).map(row).collect::<Result<_, _>>()?;
+    arguments.view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "no team found\n" })
+}
+
+fn row(Team { name, spec, is_locked, .. }: Team<'_>) -> anyhow::Result<Row> {
+    let [owners, members, viewers] =
+        [&spec.owners, &spec.members, &spec.viewers].map(|role| role.as_ref().map(people).unwrap_or_default());
+    let shared: Vec<_> = spec.shared_services.iter().map(|service| service.name.as_str()).collect();
+    let locked = if is_locked { "yes" } else { "" };
+    let cells = vec![name.to_owned(), owners, members, viewers, shared.join(","), locked.to_owned()];
+    Row::new(name, cells).with("Spec", &manifest::message_to_json(spec))
+}
+
+fn people(members: &Members) -> String {
+    let groups = members.groups.iter().map(|group| format!("group/{group}"));
+    groups.chain(members.users.iter().cloned()).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,60 @@
+//! Gets a resource in protobuf form. The generated clients would drop the fields of a newer version.
+
+use bytes::{Buf, BufMut, Bytes};
+use octelium_api::{Kind, meta::GetOptions};
+use prost::Message;
+use tonic::{
+    Request, Response, Status,
+    client::Grpc,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+};
+
+use crate::session::Authenticated;
+
+/// That of a log entry, which no resource can exceed.
+const BYTES_MAX: usize = 16 << 20;
+
+/// Gets one resource. The name of the ClusterConfig is empty, as its request is.
+pub async fn get(channel: Authenticated, kind: Kind, name: &str) -> Result<Response<Bytes>, Status> {
+    let mut client = Grpc::new(channel).max_decoding_message_size(BYTES_MAX);
+    client.ready().await.map_err(|error| Status::from_error(error.into()))?;
+    let options = GetOptions { name: name.to_owned(), ..GetOptions::default() };
+    let path = format!("/octelium.api.main.core.v1.MainService/Get{kind}").parse().expect("a kind's name is a word");
+    client.unary(Request::new(options.encode_to_vec()), path, Verbatim).await
+}
+
+struct Verbatim;
+
+impl Codec for Verbatim {
+    type Encode = Vec<u8>;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for Verbatim {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for Verbatim {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}

@@ -1,0 +1,179 @@
+//! Changes who may use a Service, or one of its routes, providers, models or MCP servers.
+
+use octelium_api::{
+    Kind,
+    core::{
+        Condition, InlinePolicy, Service, condition,
+        policy::{
+            self,
+            spec::{Rule, rule::Effect},
+        },
+        service::{
+            Spec,
+            spec::{Allow, config::Type},
+        },
+    },
+    llm::providers,
+    long_form, mcp, portable,
+};
+use octelium_tokens::browser::derive;
+use prost::Message;
+use tonic::Code;
+
+use super::{
+    access::{self, EVERYONE, EVERYONE_LABEL},
+    done::Done,
+    field::{Control, Field},
+    page::{Form, Paths, Step},
+    place::Link,
+};
+use crate::{
+    console::{Console, Outcome, api::Failure, services::rules::outline, text, url},
+    words,
+};
+
+/// Of parts, and of rules.
+const OFFERED_MAX: usize = 200;
+const PATHS: Paths = &[("allow.groups", "groups"), ("allow.users", "users"), ("allow.teams", "teams")];
+
+/// The page at `?name=`, with `part` for a part of the Service.
+pub async fn answer(console: &Console) -> Outcome {
+    let stored = console.get_to_update(Kind::Service, &console.parameter("name")).await?;
+    let mut wanted = Service::try_from(portable::object(&stored)).unwrap_or_default();
+    let (name, part, spec) = (stored.name(), console.parameter("part"), wanted.spec.get_or_insert_default());
+    let short = words::service(name);
+    let lead = match part.is_empty() {
+        true => format!(
+            "These may use `{short}`, except for parts that have their own list. Policies and teams' shares apply too."
+        ),
+        false => {
+            format!("With a list of its own, this part of `{short}` refuses all others, whatever else allows them.")
+        }
+    };
+    let (form, version) = Form::editing(console, "Who may use it", &lead, &stored);
+    let mut form = form.among("For a route, provider, model or server", links(name, spec, &part));
+    if part.is_empty() {
+        let allow = add_lists(&mut form, &spec.allow.clone().unwrap_or_default()).await;
+        if spec.allow.is_some() || allow != Allow::default() {
+            spec.allow = Some(allow);
+        }
+        add_rules(&mut form, spec);
+    } else {
+        let current = parts(spec).into_iter().find(|(label, _)| *label == part).map(|(_, allow)| allow.clone());
+        let current = current.ok_or_else(|| Failure::new(Code::NotFound, format!("`{short}` has no such part")))?;
+        let field = Field::select("callers", &part, [("", "Whoever may use the Service"), ("listed", "Only these")]);
+        let is_listed = !form.add(field.value(if current.is_some() { "listed" } else { "" })).is_empty();
+        let allow = add_lists(&mut form, &current.clone().unwrap_or_default()).await;
+        if !is_listed && current.is_none() && allow != Allow::default() {
+            form.refuse("callers", "the list that you have entered applies only with “Only these”");
+        }
+        set(spec, &part, is_listed.then_some(&allow));
+    }
+    if spec.is_anonymous {
+        console.warn(format!("`{short}` has `isAnonymous`, so it also serves callers who haven't logged in"));
+    }
+    if !stored.attached_policies().is_empty() && part.is_empty() {
+        console.note("", &format!("its Policies may admit others: `{}`", stored.attached_policies().join("`, `")));
+    }
+    form.update(&stored, wanted.into(), &version, PATHS);
+    if let Step::Show(page) = form.submit().await? {
+        return Ok(page);
+    }
+    let mut next =
+        vec![("Show the Service", url("/console/services", &[("name", name)])), ("Change it again", console.link(&[]))];
+    if console.surroundings.has("/console/access") {
+        next.push(("Review who has access", url("/console/access", &[("service", name)])));
+    }
+    Ok(Done { next, ..Done::default() }.show(&form, "Who may use it", &format!("the access to `{short}` is changed")))
+}
+
+async fn add_lists(form: &mut Form<'_>, current: &Allow) -> Allow {
+    let console = form.console;
+    let teams = console.places(Kind::Service).await.teams;
+    let groups = access::group_names(console).await;
+    let users = access::users_field(console, "users", "People and programs").await;
+    Allow {
+        groups: form.add_choice(Field::text("groups", "Groups"), groups, &current.groups),
+        teams: form.add_choice(Field::text("teams", "Teams"), teams, &current.teams),
+        users: form.add_users(users, &current.users).await,
+    }
+}
+
+/// Lets the visitor admit everyone, and remove inline rules that only admit. Removing any other could widen access.
+fn add_rules(form: &mut Form<'_>, spec: &mut Spec) {
+    let condition = Some(Condition { r#type: Some(condition::Type::MatchAny(true)) });
+    let rule = Rule { name: EVERYONE.to_owned(), effect: Effect::Allow.into(), condition, ..Rule::default() };
+    let everyone =
+        InlinePolicy { spec: Some(policy::Spec { rules: vec![rule], ..Default::default() }), ..Default::default() };
+    let before = spec.authorization.clone().unwrap_or_default();
+    let mut after = before.clone();
+    let policies = &mut after.inline_policies;
+
+    let field = Field::new(Control::Checkboxes, EVERYONE, "All others").choices([("yes", EVERYONE_LABEL)]);
+    let is_open = !form.add_boxes(field.value(if policies.contains(&everyone) { "yes" } else { "" })).is_empty();
+    let id = |rule: &Rule| derive("rule", &rule.encode_to_vec());
+    let label = |rule: &Rule| {
+        let condition = text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), 200);
+        if rule.name.is_empty() { condition } else { format!("{}: {condition}", rule.name) }
+    };
+    let rules = policies.iter().filter(|it| **it != everyone).flat_map(|it| &it.spec).flat_map(|spec| &spec.rules);
+    let admitting = rules.filter(|rule| rule.effect() == Effect::Allow && rule.approval.is_none() && !rule.is_shadow);
+    let field = Field::new(Control::Checkboxes, "remove", "Remove rules that also admit callers");
+    let field = field.choices(admitting.take(OFFERED_MAX).map(|rule| (id(rule), label(rule))));
+    let removed = if field.choices.is_empty() { Vec::new() } else { form.add_boxes(field) };
+    policies.retain_mut(|policy| {
+        let Some(spec) = policy.spec.as_mut().filter(|spec| !spec.rules.is_empty()) else { return true };
+        spec.rules.retain(|rule| !removed.contains(&id(rule)));
+        !spec.rules.is_empty()
+    });
+    match is_open {
+        true => access::extend(policies, vec![everyone]),
+        false => policies.retain(|policy| *policy != everyone),
+    }
+    if after != before {
+        spec.authorization = (after.encoded_len() > 0).then_some(after);
+    }
+}
+
+/// What can have an `allow` of its own, each with a label like `Route /admin`.
+fn parts(spec: &mut Spec) -> Vec<(String, &mut Option<Allow>)> {
+    let mut all: Vec<_> = spec.routes.iter_mut().map(|it| (format!("Route {}", it.path), &mut it.allow)).collect();
+    let (models, tools) = match spec.config.as_mut().and_then(|config| config.r#type.as_mut()) {
+        Some(Type::Llm(block)) => (Some(&mut **block), None),
+        Some(Type::Mcp(block)) => (None, Some(&mut **block)),
+        Some(Type::Http(http)) => (http.llm.as_deref_mut(), http.mcp.as_deref_mut()),
+        _ => (None, None),
+    };
+    if let Some(block) = models {
+        for provider in &mut block.providers {
+            let usual = providers::entry(provider.r#type()).filter(|_| provider.name.is_empty());
+            all.push((format!("Provider {}", usual.map_or(&provider.name, |it| &it.name)), &mut provider.allow));
+        }
+        all.extend(block.models.iter_mut().map(|it| (format!("Model {}", it.name), &mut it.allow)));
+    }
+    let servers = tools.into_iter().flat_map(|block| &mut block.servers);
+    all.extend(servers.map(|it| (format!("Server {}", mcp::server_name(it)), &mut it.allow)));
+    all
+}
+
+fn links(service: &str, spec: &mut Spec, chosen: &str) -> Vec<Link> {
+    let link = |label: String, part: &str| Link {
+        label,
+        link: url("/console/allow", &[("name", service), ("part", part)]),
+        is_current: part == chosen,
+    };
+    let mut all = vec![link("Whole Service".to_owned(), "")];
+    for (part, allow) in parts(spec).into_iter().take(OFFERED_MAX) {
+        all.push(link(text::cut(&part, 32) + if allow.is_some() { " (own list)" } else { "" }, &part));
+    }
+    all
+}
+
+fn set(spec: &mut Spec, part: &str, after: Option<&Allow>) {
+    let was_short = long_form::is_short(spec);
+    parts(spec).into_iter().filter(|(label, _)| label == part).for_each(|(_, allow)| *allow = after.cloned());
+    // Its last `allow` is what gives such a Service its mode and its URL.
+    if was_short && !long_form::is_short(spec) {
+        spec.allow = Some(Allow::default());
+    }
+}

@@ -1,0 +1,184 @@
+//! Creates teams, and changes their roles and what they may use.
+
+use octelium_api::{
+    Kind, Object,
+    core::{
+        Namespace,
+        namespace::spec::{
+            Team,
+            team::{Members, SharedService},
+        },
+    },
+    manifest, name, portable, team,
+};
+use serde_json::json;
+use tonic::Code;
+
+use super::{
+    access::{self, extend},
+    budget,
+    done::Done,
+    field::{Control, Field},
+    page::{Form, Paths, Step},
+    place::Place,
+};
+use crate::{
+    console::{Console, Outcome, api::Failure, url},
+    words,
+};
+
+const SERVICES_MAX: u32 = 100;
+/// The fields of `spec.team`, and their labels.
+const ROLES: [(&str, &str); 3] = [("members", "Member"), ("owners", "Owner"), ("viewers", "Viewer")];
+pub(super) const ROLES_HINT: &str = "A member uses what is shared with the team, which pays. An owner also manages its Services, keys and budgets. A viewer only looks.";
+const PATHS: Paths = &[
+    ("description", "description"),
+    ("metadata", "name"),
+    ("owners", "owners"),
+    ("members.users", "members"),
+    ("members.groups", "groups"),
+    ("sharedServices", "services"),
+    ("upstreams", "upstreams"),
+];
+
+pub async fn create(console: &Console) -> Outcome {
+    console.require_write("create", Kind::Namespace, "").await?;
+    let lead = "A team's owners manage their own Services, keys and budgets. Its members use what you share with it, and the team pays.";
+    let mut form = Form::new(console, "Create a team", "Create the team", lead);
+    let name = form.add(Place::default().name_field("Name", "payments"));
+    let description = form.add(Field::text("description", "Description"));
+    let owners = form.add_users(access::users_field(console, "owners", "Owners").await, &[]).await;
+    let users = form.add_users(access::users_field(console, "members", "Members").await, &[]).await;
+    let offered = access::group_names(console).await;
+    let groups = form.add_choice(Field::text("groups", "Groups whose people are members"), offered, &[]);
+    let mut team = Team {
+        owners: Some(Members { groups: Vec::new(), users: owners }),
+        members: Some(Members { groups, users }),
+        ..Team::default()
+    };
+    drop_empty_roles(&mut team);
+    add_permissions(&mut form, &name, &mut team).await;
+    let mut total = String::new();
+    if console.may_write("create", Kind::Budget, "").await {
+        total = form.add_dollars(
+            Field::text("total", "Budget in US dollars").hint("What the team may spend on models each month."),
+        );
+    }
+    let spec = json!({ "team": manifest::message_to_json(&team) });
+    form.create(
+        Kind::Namespace,
+        &json!({ "metadata": { "name": name, "description": description }, "spec": spec }),
+        PATHS,
+    );
+    if !total.is_empty() {
+        let spec = json!({ "for": { "team": name }, "every": "MONTH", "total": total, "warnAt": [budget::WARN_AT] });
+        form.create(
+            Kind::Budget,
+            &json!({ "metadata": { "name": name }, "spec": spec }),
+            &[("spec.total", "total"), ("", "name")],
+        );
+    }
+    finish(form, &name, &format!("the team `{name}` is created")).await
+}
+
+/// What the team at `?name=` may use.
+pub async fn settings(console: &Console) -> Outcome {
+    let (stored, mut team) = open(console).await?;
+    let lead = format!("The team `{}` may use only what you permit.", stored.name());
+    let (mut form, version) = Form::editing(console, "What it may use", &lead, &stored);
+    add_permissions(&mut form, stored.name(), &mut team).await;
+    form.update(&stored, with(&stored, team), &version, PATHS);
+    finish(form, stored.name(), &format!("the permissions of `{}` are changed", stored.name())).await
+}
+
+/// Who has which role in the team at `?name=`.
+pub async fn roles(console: &Console) -> Outcome {
+    let (stored, before) = open(console).await?;
+    let lead = format!("These people and Groups have a role in `{}`. {ROLES_HINT}", stored.name());
+    let (mut form, version) = Form::editing(console, "Members and roles", &lead, &stored);
+    let mut team = Team { owners: None, viewers: None, members: None, ..before.clone() };
+    for (role, members) in team::lists(&before) {
+        let mut choose = |kind: &str, label: &str, name: &str| {
+            let choices = ROLES.into_iter().chain([("none", "Remove")]);
+            form.add(Field::select(&format!("{role}-{kind}-{name}"), label, choices).value(role))
+        };
+        for group in &members.groups {
+            give(&mut team, &choose("group", &format!("Group {group}"), group), vec![group.clone()], Vec::new());
+        }
+        for user in &members.users {
+            give(&mut team, &choose("user", user, user), Vec::new(), vec![user.clone()]);
+        }
+    }
+    let users = form.add_users(access::users_field(console, "users", "Add people").await, &[]).await;
+    let offered = access::group_names(console).await;
+    let groups = form.add_choice(Field::text("groups", "Add Groups"), offered, &[]);
+    give(&mut team, &form.add(Field::select("role", "Their role", ROLES)), groups, users);
+    drop_empty_roles(&mut team);
+    form.update(&stored, with(&stored, team), &version, &[(".users", "users"), (".groups", "groups")]);
+    finish(form, stored.name(), &format!("the roles in `{}` are changed", stored.name())).await
+}
+
+/// Adds Groups and Users to the field `role`. Any other word gives them nothing.
+pub(super) fn give(team: &mut Team, role: &str, groups: Vec<String>, users: Vec<String>) {
+    let members = match role {
+        "owners" => team.owners.get_or_insert_default(),
+        "members" => team.members.get_or_insert_default(),
+        "viewers" => team.viewers.get_or_insert_default(),
+        _ => return,
+    };
+    extend(&mut members.groups, groups);
+    extend(&mut members.users, users);
+}
+
+fn drop_empty_roles(team: &mut Team) {
+    for role in [&mut team.owners, &mut team.members, &mut team.viewers] {
+        role.take_if(|members| members.groups.is_empty() && members.users.is_empty());
+    }
+}
+
+async fn add_permissions(form: &mut Form<'_>, own: &str, team: &mut Team) {
+    let services = form.console.first(Kind::Service, SERVICES_MAX).await;
+    let is_other =
+        |service: &&str| name::suffix(service).is_some_and(|home| home != own && !name::is_reserved_namespace(home));
+    let offered = services.iter().map(Object::name).filter(is_other).map(|it| words::service(it).to_owned()).collect();
+    let current: Vec<_> = team.shared_services.iter().map(|it| words::service(&it.name).to_owned()).collect();
+    let field = Field::text("services", "Services that it may call")
+        .hint("Its members and its own keys need no other rule there.");
+    // A share that stays keeps its models, tools and operations.
+    let share = |name: String| {
+        let kept = team.shared_services.iter().find(|it| words::service(&it.name) == words::service(&name));
+        kept.cloned().unwrap_or_else(|| SharedService { name, ..SharedService::default() })
+    };
+    team.shared_services = form.add_choice(field, offered, &current).into_iter().map(share).collect();
+    let hint = "Such as `api.stripe.com`, `10.0.0.5:8080`, or `*` for the internet, separated by commas.";
+    team.upstreams =
+        form.add_list(Field::text("upstreams", "Servers that its own Services may reach").hint(hint), &team.upstreams);
+    let field =
+        Field::new(Control::Checkboxes, "people", "Invitations").choices([("yes", "Its owners may invite people")]);
+    team.allow_people = !form.add_boxes(field.value(if team.allow_people { "yes" } else { "" })).is_empty();
+}
+
+async fn open(console: &Console) -> Result<(Object, Team), Failure> {
+    let stored = console.get_to_update(Kind::Namespace, &console.parameter("name")).await?;
+    let no_team = || Failure::new(Code::NotFound, format!("the Namespace `{}` belongs to no team", stored.name()));
+    let team = team::Team::of(&stored).ok_or_else(no_team)?.spec.clone();
+    Ok((stored, team))
+}
+
+fn with(stored: &Object, team: Team) -> Object {
+    let mut wanted = Namespace::try_from(portable::object(stored)).unwrap_or_default();
+    wanted.spec.get_or_insert_default().team = Some(team);
+    wanted.into()
+}
+
+async fn finish(mut form: Form<'_>, team: &str, sentence: &str) -> Outcome {
+    if let Step::Show(page) = form.submit().await? {
+        return Ok(page);
+    }
+    let next = vec![
+        ("Show the team", url("/console/team", &[("name", team)])),
+        ("Members and roles", url("/console/team-roles", &[("name", team)])),
+        ("Invite a person", "/console/invite".to_owned()),
+    ];
+    Ok(Done { next, ..Done::default() }.show(&form, "Team", sentence))
+}

@@ -1,0 +1,68 @@
+// People who click through the portal and the console.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { watch } from "./audit.mjs";
+import { PORTAL, addAuthenticator } from "./setup.mjs";
+
+const complaints = [];
+
+/** A person with a browser of their own, who has accepted this invitation if there is one. */
+export async function person(browser, invitation = undefined) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  page.setDefaultTimeout(30_000);
+  // Chromium reports each page with an error status.
+  watch(page, complaints, /status of 4\d\d/);
+  page.on("request", (request) => request.url().includes("pixel") && complaints.push(`${request.url()} was loaded`));
+  await addAuthenticator(page);
+  const control = (name) => page.getByRole("button", { name, exact: true }).or(page.getByRole("link", { name, exact: true })).first();
+  const it = {
+    page,
+    open: (path) => page.goto(PORTAL + path),
+    click: (name) => control(name).click(),
+    sees: (text) => page.locator("main").getByText(text).filter({ visible: true }).first().waitFor(),
+    product: () => page.locator("#product").innerText(),
+    /** Fills in fields by their labels: `true` ticks a box, and an array chooses from a menu. */
+    async fill(fields) {
+      await page.waitForLoadState();
+      for (const [label, value] of Object.entries(fields)) {
+        const field = page.getByLabel(label, { exact: value !== true });
+        await field.waitFor({ state: "attached" });
+        if (!(await field.isVisible())) await page.locator("details", { has: field }).locator("summary").click();
+        await (value === true ? field.check() : Array.isArray(value) ? field.selectOption(value) : field.fill(value));
+      }
+    },
+    /** Goes from the Overview through a form, which must show its YAML. */
+    async task(name, fields, button, yaml) {
+      await it.open("/console");
+      await it.click(name);
+      await it.fill(fields);
+      await control(button).dblclick();
+      await page.locator(".note.good").waitFor();
+      await it.sees(yaml);
+    },
+    /** Its link would open another tab. */
+    openCall: async () => it.open(await page.locator("#turns small a").getAttribute("href")),
+    async chat(service, model, text) {
+      await it.open(`/playground?service=${service}`);
+      await it.fill({ "Model": [""], "Name of the model": model, "Message": text });
+      await it.click("Send");
+      await page.locator("#turns small").filter({ hasText: /[0-9a-f]{32}/ }).waitFor();
+    },
+  };
+  if (!invitation) return it;
+  await page.goto(invitation, { waitUntil: "commit" });
+  await it.sees("Welcome, ");
+  await page.waitForLoadState();
+  await page.locator(":focus").press("Enter");
+  await control("Log out").waitFor();
+  return it;
+}
+
+/** A test in which no page may complain. */
+export const step = (name, steps) =>
+  test(name, { timeout: 120_000 }, async () => {
+    await steps();
+    assert.deepEqual(complaints.splice(0), []);
+  });
