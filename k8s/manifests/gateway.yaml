@@ -261,7 +261,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
       - name: node
-        image: "registry.example.com/octelium:0.4.0"
+        image: "registry.example.com/octelium:0.5.0"
         imagePullPolicy: IfNotPresent
         args: [start]
         env:
