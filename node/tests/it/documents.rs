@@ -21,7 +21,7 @@ pub fn example(path: &str, part: &str) -> String {
 #[tokio::test]
 async fn the_example_of_a_direct_response_needs_no_upstream() {
     let cluster = Cluster::start().await;
-    cluster.api.apply_text(&example("docs/src/direct.md", "back at noon")).await;
+    cluster.api.apply_text(&example("docs/src/error-pages.md", "back at noon")).await;
     let may = json!({ "authorization": { "policies": ["allow-all"] } });
     let token = cluster.api.caller_of("alice", may).await;
     let answer = cluster.call(&get("my-api", "/billing/1").token(&token)).await;

@@ -320,7 +320,7 @@ async fn what_is_wrong_with_a_script_is_refused_at_apply() {
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
     let stage = Stage::new().await;
-    let example = crate::documents::example("docs/src/lua.md", "order.owner");
+    let example = crate::documents::example("docs/src/plugins.md", "order.owner");
     stage.cluster.api.apply_text(&example.replace("https://orders.example.com", &stage.upstream.url())).await;
     let token = stage.cluster.api.caller_of("bob", json!({ "authorization": { "policies": ["allow-all"] } })).await;
     for (body, status) in [("no", 400), (r#"{"items": [], "owner": null}"#, 200)] {

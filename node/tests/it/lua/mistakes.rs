@@ -48,7 +48,7 @@ async fn apply_warns_of_missing_hooks_and_unknown_names() {
     ] {
         assert_eq!(stage.warnings_of(&script).await, expected, "{script}");
     }
-    let example = crate::documents::example("docs/src/lua.md", "order.owner");
+    let example = crate::documents::example("docs/src/plugins.md", "order.owner");
     let others = [
         include_str!("../../../../api/tests/examples/10-lua.yaml"),
         include_str!("../../../../api/tests/examples/10b-lua-short.yaml"),
