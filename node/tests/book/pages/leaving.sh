@@ -9,3 +9,5 @@ TOKEN=$(octeliumctl create credential lea --user lea -o json | jq -r .authentica
     octeliumctl login --domain example.com --ca-file ca.pem --auth-token - <<<"$TOKEN"
     octeliumctl create key deploy.shop --user deploy.shop --expire-in 90d
 )
+echo not-a-real-secret | octeliumctl create secret company-sso --file -
+octeliumctl create group staff
