@@ -1,4 +1,4 @@
-//! A real Vault, used as `sealing-key.md` says.
+//! A real Vault, used as `rotation.md` says.
 
 use std::{path::PathBuf, process::Stdio};
 
@@ -10,7 +10,7 @@ use crate::{
     support::{process::Process, tool, until},
 };
 
-const PAGE: &str = include_str!("../../../docs/src/sealing-key.md");
+const PAGE: &str = include_str!("../../../docs/src/rotation.md");
 
 pub struct Vault {
     server: Child,
