@@ -94,7 +94,7 @@ async fn the_manuals_query_reads_the_records_of_all_nodes_in_the_bucket() {
     })
     .await;
 
-    let page = include_str!("../../../docs/src/archive.md");
+    let page = include_str!("../../../docs/src/records.md");
     let query = page.split_once("```sql\n").unwrap().1.split_once("```").unwrap().0;
     let (home, mut command) = (tempfile::tempdir().unwrap(), Command::new(python));
     command.args(["-c", include_str!("query.py"), &bucket.address.to_string(), OWNER, query]);

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{fixtures::containers::eventually, kubernetes::server::Release};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/src/other-controllers.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/src/ingress-nginx.md");
 const MARKER: &str = "<!-- run by node/tests/system/kubernetes/routes/policies.rs -->\n```sh\n";
 const ENVOY: &str = "gateway.envoyproxy.io";
 

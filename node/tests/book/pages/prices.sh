@@ -1,1 +1,0 @@
-start_ai_quickstart

@@ -1,5 +1,0 @@
-start_cluster
-make_traffic
-
-# after: traffic --since 14d
-expect 'in steps of 24h'
