@@ -136,6 +136,8 @@ pub enum End {
     CredentialExpired,
     /// The provider that vouched for it is disabled, locked or deleted.
     ProviderOff,
+    /// It is a task whose actor, or that of a task above it, is disabled, locked or deleted.
+    ActorOff,
 }
 
 impl End {
@@ -151,6 +153,7 @@ impl End {
             Self::CredentialOff => "the Credential that made the Session is disabled or locked",
             Self::CredentialExpired => "the Credential that made the Session is expired",
             Self::ProviderOff => "the Session's IdentityProvider is off, has another issuer, or has ended the log-in",
+            Self::ActorOff => "the User that acts in the task is disabled, locked or deleted",
         }
     }
 }
@@ -167,8 +170,10 @@ pub fn ended(session: &SessionEntry, now_unix: i64) -> Option<End> {
     if session.is_provider_off {
         return Some(End::ProviderOff);
     }
-    let is_expired = session.credential.expires_unix.is_some_and(|expires| now_unix >= expires);
-    is_expired.then_some(End::CredentialExpired)
+    if session.credential.expires_unix.is_some_and(|expires| now_unix >= expires) {
+        return Some(End::CredentialExpired);
+    }
+    session.task.as_ref().is_some_and(|task| task.has_actor_left).then_some(End::ActorOff)
 }
 
 #[cfg(test)]

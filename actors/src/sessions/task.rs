@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 pub use self::limits::{Limit, exceeded};
 use super::{
-    SessionEntry,
+    SessionEntry, Standing,
     entry::CredentialState,
     key_uses::Key,
     table::{device_entry, live_tokens},
@@ -53,8 +53,10 @@ pub struct TaskLink {
 pub struct TaskEntry {
     chain: Box<[Arc<TaskLink>]>,
     root: Arc<SessionEntry>,
-    /// A digest of the versions of the chain's Sessions.
+    /// A digest of the versions of the chain's Sessions, and of whether their actors have left.
     pub(crate) version: u32,
+    /// Whether the actor of a task in the chain is locked, disabled or deleted.
+    pub(super) has_actor_left: bool,
 }
 
 impl SessionEntry {
@@ -117,11 +119,11 @@ pub fn assumed(parent: &Arc<SessionEntry>, name: &str) -> Option<Arc<SessionEntr
         status: Some(status),
         ..Session::default()
     });
-    entry(parent, &object)
+    entry(parent, &object, Standing::Good)
 }
 
-/// The entry of the task `object`. `None` if the chain would be too long.
-pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object) -> Option<Arc<SessionEntry>> {
+/// The entry of the task `object`, whose `actor` counts as good if it has none. `None` if the chain would be too long.
+pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing) -> Option<Arc<SessionEntry>> {
     let Object::Session(Session { spec: Some(spec), status: Some(status), .. }) = object else { return None };
     let grant = status.task.as_ref().filter(|_| parent.tasks().len() < DEPTH_MAX)?;
     let (uid, expires_unix) = (Uuid::parse_str(object.uid()).ok()?.as_u128(), spec.expires_at?.seconds);
@@ -131,7 +133,9 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object) -> Option<Arc<S
         chain: parent.tasks().iter().cloned().chain([Arc::new(link)]).collect(),
         root: parent.task.as_ref().map_or(parent, |task| &task.root).clone(),
         version: digest([object.resource_version().as_bytes()])
+            .wrapping_add(u32::from(!actor.is_good()))
             .wrapping_add(parent.task.as_ref().map_or(0, |task| task.version)),
+        has_actor_left: !actor.is_good() || parent.task.as_ref().is_some_and(|task| task.has_actor_left),
     };
     let counted_session = parent.credential.counted_session.or(Some(parent.uid));
     Some(Arc::new(SessionEntry {

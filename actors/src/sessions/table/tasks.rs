@@ -92,9 +92,8 @@ impl Table {
             self.issuers.of_parent_token(token, status.authentication.as_ref()?.set_at?.seconds)?
         };
         let is_own = parent.reference.uid == parent_uid && parent.user.reference.uid == status.user_ref.as_ref()?.uid;
-        let has_actor_left =
-            grant_of(object)?.actor_ref.as_ref().is_some_and(|actor| !Standing::of(state, &actor.uid).is_good());
-        let entry = task::entry(&parent, object).filter(|_| is_own && !has_actor_left)?;
+        let actor = grant_of(object)?.actor_ref.as_ref().map_or(Standing::Good, |it| Standing::of(state, &it.uid));
+        let entry = task::entry(&parent, object, actor).filter(|_| is_own)?;
         self.tasks.insert(entry.uid, entry.clone());
         Some(entry)
     }

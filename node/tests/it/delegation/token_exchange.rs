@@ -1,5 +1,6 @@
 //! Tasks from `/oauth2/token` (RFC 8693).
 
+use octelium_api::control::ListTasksRequest;
 use serde_json::{Value, json};
 use url::form_urlencoded::Serializer;
 
@@ -80,6 +81,36 @@ async fn a_token_is_traded_for_a_narrower_one() {
     assert_eq!(send(&site, "revoke", about.clone()).await, json!({}));
     assert_eq!(send(&site, "introspect", about).await, json!({ "active": false }));
     assert_eq!((site.call("api", token_of(&child)).await.status, site.call("api", &alice).await.status), (401, 200));
+}
+
+#[tokio::test]
+async fn a_task_whose_actor_is_locked_is_refused_but_can_be_listed_and_ended() {
+    let site = Site::start().await;
+    let api = &site.cluster.api;
+    let (alice, agent) = (api.caller("alice").await, api.caller("agent").await);
+    let acting = |name: &str| json!({ "name": name, "actor_token": agent, "actor_token_type": ACCESS_TOKEN });
+    let kept = exchange(&site, &alice, acting("kept")).await;
+    let ended = exchange(&site, &alice, acting("ended")).await;
+    let child = api.task(token_of(&kept), json!({ "name": "child" })).await.token;
+    let statuses = async || {
+        let mut all = Vec::new();
+        for token in [token_of(&kept), child.as_str(), token_of(&ended)] {
+            all.push(site.call("api", token).await.status);
+        }
+        all
+    };
+    assert_eq!(statuses().await, [200, 200, 200]);
+
+    site.set_lock("User", "agent", true).await;
+    assert_eq!(statuses().await, [401, 401, 401]);
+    assert_eq!(exchange(&site, &child, json!({})).await["error"], "invalid_request");
+    let as_alice = api.with(&alice);
+    let listed = as_alice.control().list_tasks(ListTasksRequest::default()).await.unwrap();
+    assert_eq!(listed.into_inner().items.len(), 3);
+    as_alice.end_task("ended").await.unwrap();
+
+    site.set_lock("User", "agent", false).await;
+    assert_eq!(statuses().await, [200, 200, 401]);
 }
 
 #[tokio::test]

@@ -23,8 +23,8 @@ pub(crate) struct Seeker {
     actor: Actor,
 }
 
-/// The entry of a Session that has time left. A task whose Credential or provider is off would resume with that, so it must be
-/// possible to find and end it.
+/// The entry of a Session that has time left. A task whose Credential, provider or actor is off would resume with that, so it must
+/// be possible to find and end it.
 pub(crate) fn unexpired(inner: &Inner, uid: &str) -> Option<Arc<SessionEntry>> {
     let entry = inner.store.views.sessions.get(Uuid::try_parse(uid).ok()?.as_u128())?;
     gate::ended(&entry, inner.store.now().unix()).is_none_or(|end| !end.is_expiry()).then_some(entry)
