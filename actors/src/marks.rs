@@ -15,6 +15,9 @@ use crate::{
 impl SessionEntry {
     /// The marks that rules see for it.
     pub fn marks(&self) -> &[MarkSource] {
+        if let Some(task) = &self.task {
+            return &task.marks;
+        }
         self.status().map_or(&[], |status| &status.mark_sources)
     }
 

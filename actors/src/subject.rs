@@ -2,11 +2,22 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use octelium_api::{Kind, Object, core::session::status::MarkSource, long_form, team};
+use octelium_api::{
+    Kind, Object,
+    core::{
+        Session,
+        session::{Status, status::MarkSource},
+    },
+    long_form, team,
+};
 use octelium_consensus::Stored;
 use octelium_policy::{Context, Request, Subject, Value};
 
-use crate::{access, router::Route, sessions::SessionEntry};
+use crate::{
+    access,
+    router::Route,
+    sessions::{SessionEntry, TaskLink},
+};
 
 static NO_CLAIMS: LazyLock<Value> = LazyLock::new(|| Value::Map(Arc::default()));
 
@@ -52,31 +63,80 @@ pub struct Resource {
     pub(crate) digests: OnceLock<[u32; 3]>,
     /// See [`Subject::parent`].
     parent: Option<Arc<Self>>,
+    /// Set if it is `ctx.session` for a task's request. `stored` is then the root's.
+    overlay: Option<Box<TaskOverlay>>,
+}
+
+/// What `ctx.session` of a task has in place of its root's. A Session can be large and have hundreds of tasks, so the rest is shared.
+#[derive(Clone)]
+struct TaskOverlay {
+    root: Arc<SessionEntry>,
+    /// `None` where rules are evaluated for the root.
+    link: Option<Arc<TaskLink>>,
+    marks: Arc<[MarkSource]>,
+}
+
+impl TaskOverlay {
+    fn value(&self) -> Value {
+        let mut status = Status { task: self.link.as_ref().map(|link| link.grant.clone()), ..Status::default() };
+        set_marks(&mut status, &self.marks);
+        let own = Value::from_object(&Object::Session(Session { status: Some(status), ..Session::default() }));
+        let mut replaced = members_of(status_of(&own));
+        replaced.retain(|(name, _)| matches!(&**name, "task" | "marks" | "markSources"));
+        let root = self.root.session.value();
+        let merged = Value::map(members_of(status_of(root)).into_iter().chain(replaced));
+        Value::map(members_of(Some(root)).into_iter().chain([(Arc::from("status"), merged)]))
+    }
+}
+
+fn status_of(session: &Value) -> Option<&Value> {
+    let Value::Map(members) = session else { return None };
+    members.get("status")
+}
+
+fn members_of(value: Option<&Value>) -> Vec<(Arc<str>, Value)> {
+    let Some(Value::Map(members)) = value else { return Vec::new() };
+    members.iter().map(|(name, member)| (name.clone(), member.clone())).collect()
+}
+
+fn set_marks(status: &mut Status, sources: &[MarkSource]) {
+    status.marks = sources.iter().map(|source| source.mark.clone()).collect();
+    status.mark_sources = sources.to_vec();
 }
 
 impl Resource {
     /// Nothing is converted yet.
     pub fn new(stored: Arc<Stored>) -> Self {
-        Self { stored, value: OnceLock::new(), abridged: OnceLock::new(), digests: OnceLock::new(), parent: None }
+        Self {
+            stored,
+            value: OnceLock::new(),
+            abridged: OnceLock::new(),
+            digests: OnceLock::new(),
+            parent: None,
+            overlay: None,
+        }
     }
 
-    /// The `ctx.session` of a task that this Session has started.
-    pub(crate) fn child(&self, stored: Arc<Stored>) -> Self {
-        let parent = Self { parent: self.parent.clone(), ..Self::new(self.stored.clone()) };
-        Self { parent: Some(Arc::new(parent)), ..Self::new(stored) }
+    /// The `ctx.session` of the last task of `chain`: the root's Session, with that task's `status.task` and these marks.
+    pub(crate) fn of_task(root: &Arc<SessionEntry>, chain: &[Arc<TaskLink>], marks: &Arc<[MarkSource]>) -> Self {
+        let overlay = TaskOverlay { root: root.clone(), link: chain.last().cloned(), marks: marks.clone() };
+        let parent = chain.split_last().map(|(_, above)| Arc::new(Self::of_task(root, above, marks)));
+        Self { parent, overlay: Some(Box::new(overlay)), ..Self::new(root.session.stored.clone()) }
     }
 
     /// This `ctx.session` with other marks, for its ancestors too.
     #[must_use]
     pub fn with_marks(&self, sources: &[MarkSource]) -> Self {
+        if let Some(overlay) = self.overlay.as_deref() {
+            let overlay = Box::new(TaskOverlay { marks: Arc::from(sources), ..overlay.clone() });
+            let parent = self.parent.as_ref().map(|parent| Arc::new(parent.with_marks(sources)));
+            return Self { parent, overlay: Some(overlay), ..Self::new(self.stored.clone()) };
+        }
         let mut stored = Stored::clone(&self.stored);
         if let Object::Session(session) = &mut stored.object {
-            let status = session.status.get_or_insert_default();
-            status.marks = sources.iter().map(|source| source.mark.clone()).collect();
-            status.mark_sources = sources.to_vec();
+            set_marks(session.status.get_or_insert_default(), sources);
         }
-        let parent = self.parent.as_ref().map(|parent| Arc::new(parent.with_marks(sources)));
-        Self { parent, ..Self::new(Arc::new(stored)) }
+        Self::new(Arc::new(stored))
     }
 
     /// The resource itself.
@@ -87,7 +147,10 @@ impl Resource {
 
 impl Subject for Resource {
     fn value(&self) -> &Value {
-        self.value.get_or_init(|| Value::from_object(&self.stored.object))
+        self.value.get_or_init(|| match &self.overlay {
+            Some(overlay) => overlay.value(),
+            None => Value::from_object(&self.stored.object),
+        })
     }
 
     fn parent(&self) -> Option<&dyn Subject> {

@@ -144,7 +144,7 @@ pub struct SessionEntry {
     pub bearer: Option<Box<Bearer>>,
     /// Set if it is a task.
     pub task: Option<Box<TaskEntry>>,
-    /// `ctx.session`. A task has its root's, with its own `status.task`, so that is nothing to store.
+    /// `ctx.session`. A task shares its root's, and only rules see its own `status.task` and marks in it.
     pub session: Resource,
     /// The policies of the Session and its Device.
     pub policies: Vec<Arc<Policy>>,
@@ -160,7 +160,7 @@ impl SessionEntry {
         self.live(token, now_unix).is_some()
     }
 
-    /// Its status, as it is stored.
+    /// Its status, as it is stored. A task has its root's, so read marks from [`Self::marks`].
     pub fn status(&self) -> Option<&session::Status> {
         match &self.session.stored().object {
             Object::Session(session) => session.status.as_ref(),

@@ -177,7 +177,7 @@ pub fn ended(session: &SessionEntry, now_unix: i64) -> Option<End> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::Arc;
 
     use octelium_api::{Object, Reference, core, core::user};
@@ -214,7 +214,7 @@ mod tests {
         Principal::new(user(standing), &CredentialState::default(), Box::default())
     }
 
-    fn session() -> SessionEntry {
+    pub(in crate::sessions) fn session() -> SessionEntry {
         SessionEntry {
             uid: 1,
             reference: Reference::default(),

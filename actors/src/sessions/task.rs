@@ -14,7 +14,6 @@ use octelium_api::{
     marks,
     meta::Metadata,
 };
-use octelium_consensus::Stored;
 use octelium_policy::digest;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
@@ -53,6 +52,8 @@ pub struct TaskLink {
 pub struct TaskEntry {
     chain: Box<[Arc<TaskLink>]>,
     root: Arc<SessionEntry>,
+    /// Those of the outermost task.
+    pub(crate) marks: Arc<[status::MarkSource]>,
     /// A digest of the versions of the chain's Sessions, and of whether their actors have left.
     pub(crate) version: u32,
     /// Whether the actor of a task in the chain is locked, disabled or deleted.
@@ -132,6 +133,10 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing
     let task = TaskEntry {
         chain: parent.tasks().iter().cloned().chain([Arc::new(link)]).collect(),
         root: parent.task.as_ref().map_or(parent, |task| &task.root).clone(),
+        marks: parent
+            .task
+            .as_ref()
+            .map_or_else(|| Arc::from(status.mark_sources.as_slice()), |task| task.marks.clone()),
         version: digest([object.resource_version().as_bytes()])
             .wrapping_add(u32::from(!actor.is_good()))
             .wrapping_add(parent.task.as_ref().map_or(0, |task| task.version)),
@@ -158,27 +163,67 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing
         device: parent.device.as_ref().and_then(|device| device_entry(device.device.stored())),
         connection: None,
         bearer: None,
+        session: Resource::of_task(&task.root, &task.chain, &task.marks),
         task: Some(Box::new(task)),
-        session: for_rules(parent, status),
         policies: parent.policies.clone(),
         reads: parent.reads,
         names_policies: parent.names_policies,
     }))
 }
 
-/// `ctx.session`: the root's Session, with the task's own `task` and the marks of the outermost task.
-fn for_rules(parent: &SessionEntry, own: &session::Status) -> Resource {
-    let has_own_marks = parent.task.is_none()
-        && parent.status().is_some_and(|root| root.mark_sources != own.mark_sources || root.marks != own.marks);
-    let marked = has_own_marks.then(|| Resource::new(edited(&parent.session, |status| marks::copy(own, status))));
-    let above = marked.as_ref().unwrap_or(&parent.session);
-    above.child(edited(above, |status| status.task.clone_from(&own.task)))
-}
+#[cfg(test)]
+mod tests {
+    use octelium_consensus::Stored;
+    use octelium_policy::Subject;
 
-fn edited(session: &Resource, edit: impl FnOnce(&mut session::Status)) -> Arc<Stored> {
-    let mut object = session.stored().object.clone();
-    if let Object::Session(session) = &mut object {
-        edit(session.status.get_or_insert_default());
+    use super::*;
+    use crate::sessions::gate;
+
+    fn object(uid: u128, status: session::Status) -> Object {
+        let expires_at = Some(Timestamp { seconds: 1, nanos: 0 });
+        Object::Session(Session {
+            metadata: Some(Metadata { uid: Uuid::from_u128(uid).to_string(), ..Metadata::default() }),
+            spec: Some(session::Spec { expires_at, ..Default::default() }),
+            status: Some(status),
+            ..Session::default()
+        })
     }
-    Arc::new(Stored { object, sealed: None, created_index: session.stored().created_index })
+
+    fn status_with(task: Option<&str>, mark: &str) -> session::Status {
+        session::Status {
+            task: task.map(|name| status::Task { name: name.to_owned(), ..Default::default() }),
+            marks: vec![mark.to_owned()],
+            mark_sources: vec![status::MarkSource { mark: mark.to_owned(), ..Default::default() }],
+            ..Default::default()
+        }
+    }
+
+    fn root_with(task: Option<&str>, mark: &str) -> Object {
+        object(1, session::Status { total_connections: 7, ..status_with(task, mark) })
+    }
+
+    /// Checks `ctx.session` of the task `inner`, and of each Session above it.
+    fn assert_chain(session: &Resource, mark: &str) {
+        let mut next: Option<&dyn Subject> = Some(session);
+        for task in [Some("inner"), Some("outer"), None] {
+            let subject = next.unwrap();
+            assert_eq!(*subject.value(), octelium_policy::Value::from_object(&root_with(task, mark)));
+            next = subject.parent();
+        }
+        assert!(next.is_none());
+    }
+
+    #[test]
+    fn tasks_share_their_roots_session_and_show_rules_their_own_limits_and_marks() {
+        let stored = Arc::new(Stored { object: root_with(None, "of-root"), sealed: None, created_index: 1 });
+        let root = Arc::new(SessionEntry { session: Resource::new(stored.clone()), ..gate::tests::session() });
+        let outer = entry(&root, &object(2, status_with(Some("outer"), "of-outer")), Standing::Good).unwrap();
+        let inner = entry(&outer, &object(3, status_with(Some("inner"), "unused")), Standing::Good).unwrap();
+        for task in [&outer, &inner] {
+            assert!(Arc::ptr_eq(task.session.stored(), &stored));
+            assert_eq!(task.marks()[0].mark, "of-outer");
+        }
+        assert_chain(&inner.session, "of-outer");
+        assert_chain(&inner.session.with_marks(&status_with(None, "assumed").mark_sources), "assumed");
+    }
 }

@@ -265,7 +265,7 @@ fn of_running(inner: &Inner, entry: &SessionEntry) -> Option<TaskReport> {
         ..Default::default()
     });
     // Its records lack a mark that it has inherited, and one whose call hasn't ended.
-    let marking = entry.status()?.mark_sources.iter().map(|source| TaskStep {
+    let marking = entry.marks().iter().map(|source| TaskStep {
         id: source.decision_id.clone(),
         ended_at: source.set_at,
         service: source.service.clone(),

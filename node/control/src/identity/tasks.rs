@@ -47,7 +47,7 @@ pub(crate) fn describe(inner: &Inner, entry: &SessionEntry) -> Option<Task> {
         grant: Some(own.grant.clone()),
         started_at: state.get(Kind::Session, &own.id)?.object.metadata()?.created_at,
         expires_at: Some(Timestamp { seconds: grant::end_unix(entry), nanos: 0 }),
-        marks: entry.status().map(|status| status.marks.clone()).unwrap_or_default(),
+        marks: entry.marks().iter().map(|source| source.mark.clone()).collect(),
         ..Task::default()
     })
 }
