@@ -22,7 +22,7 @@ pub(crate) fn start<M: ractor::Message>(
             feed.borrow_and_update();
             match actor.call(&message, Some(Duration::from_millis(FOLLOW_TIMEOUT_MS))).await {
                 Ok(CallResult::Success(_)) => {}
-                Ok(CallResult::Timeout) => tracing::warn!("a view takes long to follow the replicated state"),
+                Ok(CallResult::Timeout) => tracing::warn!("this node is slow to load the latest changes"),
                 _ => return, // the actor ended; its successor follows on its own
             }
         }

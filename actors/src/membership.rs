@@ -252,7 +252,7 @@ impl OwnState {
             let (node, what) = match event {
                 Event::Joined(node) => (node, "heard"),
                 Event::Changed(node) => (node, "changed"),
-                Event::Left(node) => (node, "not heard any more"),
+                Event::Left(node) => (node, "no longer reachable"),
             };
             let is_ready = peers.get(&node).is_some_and(|peer| peer.is_ready);
             tracing::info!(node = %format!("{node:016x}"), is_ready, "gossip: {what}");

@@ -29,7 +29,7 @@ pub enum Error {
     #[error("the leader was lost, or its disk became full, while the command was in flight: its outcome is unknown")]
     Unknown,
     /// The node is cut off from what it should show; nothing was changed.
-    #[error("this node has not caught up with the cluster (at {at}, wanted {wanted}): try again, or ask another node")]
+    #[error("this node has not caught up with the cluster (at {at}, needs {wanted}): try again, or ask another node")]
     Behind { at: u64, wanted: u64 },
     /// The members can't be changed like that; nothing was changed.
     #[error("{reason}")]

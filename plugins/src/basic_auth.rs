@@ -37,7 +37,7 @@ impl PluginType for BasicAuth {
         let realm = if block.realm.is_empty() { "Restricted" } else { block.realm.as_str() };
         let challenge = format!("Basic realm=\"{}\"", realm.replace('\\', "\\\\").replace('"', "\\\""));
         let challenge = HeaderValue::from_bytes(challenge.as_bytes()).map_err(|_| {
-            vec![Violation { path: format!("{path}.realm"), message: "can't stand in a header".to_owned() }]
+            vec![Violation { path: format!("{path}.realm"), message: "isn't valid in a header".to_owned() }]
         })?;
         Ok(Self { secret: block.from_secret.as_str().into(), challenge })
     }

@@ -223,7 +223,7 @@ impl PluginType for RateLimit {
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
             has_parts: block.on_unavailable() == rate_limit::OnUnavailable::Local,
             policy: HeaderValue::from_str(&policy)
-                .map_err(|_| violation("limit", "can't stand in a header".to_owned()))?,
+                .map_err(|_| violation("limit", "isn't valid in a header".to_owned()))?,
             cause: match mode {
                 Mode::Concurrent => format!("plugin `{name}`: {limit} at a time are reached"),
                 _ => format!("plugin `{name}`: {limit} in {window:?} are reached"),

@@ -341,7 +341,7 @@ fn send(actor: ActorRef<Msg>, replica: Replica, mut request: LeaseRequest) {
         let asked = tokio::time::timeout(ANSWER_WITHIN, asking).await;
         let applied = matches!(asked, Ok(Ok(Outcome::Applied { .. })));
         if let Ok(Err(error)) = asked {
-            tracing::debug!(%error, "an ask for rate limits failed");
+            tracing::debug!(%error, "a request for rate limit leases failed");
         }
         actor.cast(Msg::Answered { sequence, applied }).ok(); // if the actor ended, its successor makes a new request
     });

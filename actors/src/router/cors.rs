@@ -58,7 +58,7 @@ impl Cors {
         let mut value = |member: &str, text: &str| {
             let made = HeaderValue::from_str(text);
             if made.is_err() {
-                problem(member, "can't stand in a header");
+                problem(member, "isn't valid in a header");
             }
             made.ok().filter(|value| !value.is_empty())
         };

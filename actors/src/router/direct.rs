@@ -41,7 +41,7 @@ fn redirect(block: &response::Redirect) -> Result<Direct, String> {
     let status = u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok());
     let status = status.filter(StatusCode::is_redirection).ok_or_else(|| format!("{code} is no redirect"))?;
     if !block.url.is_empty() {
-        let url = HeaderValue::from_str(&block.url).map_err(|_| "url can't stand in a header".to_owned())?;
+        let url = HeaderValue::from_str(&block.url).map_err(|_| "url isn't valid in a header".to_owned())?;
         return Ok(Direct::Fixed(FixedResponse { status, headers: vec![(header::LOCATION, url)], body: Bytes::new() }));
     }
     Ok(Direct::Redirect(Redirect {
@@ -57,7 +57,7 @@ fn fixed(block: &response::Direct) -> Result<FixedResponse, String> {
     let status = u16::try_from(code).ok().filter(|code| (200..=599).contains(code));
     let status = status.and_then(|code| StatusCode::from_u16(code).ok());
     let content_type = HeaderValue::from_str(&block.content_type);
-    let content_type = content_type.map_err(|_| "contentType can't stand in a header".to_owned())?;
+    let content_type = content_type.map_err(|_| "contentType isn't valid in a header".to_owned())?;
     Ok(FixedResponse {
         status: status.ok_or_else(|| format!("{code} is not the status of an answer"))?,
         headers: if content_type.is_empty() { Vec::new() } else { vec![(header::CONTENT_TYPE, content_type)] },

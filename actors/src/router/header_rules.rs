@@ -245,7 +245,7 @@ impl Compiler<'_> {
     fn fixed(&mut self, path: &str, text: &str) -> Option<HeaderValue> {
         let made = HeaderValue::from_str(text).ok();
         if made.is_none() {
-            self.problem(path.to_owned(), "can't stand in a header");
+            self.problem(path.to_owned(), "isn't valid in a header");
         }
         made
     }

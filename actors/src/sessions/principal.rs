@@ -151,7 +151,7 @@ impl Principal {
         if let Some(Maker { name, standing, .. }) = self.sponsors().iter().find(|maker| maker.has_left()) {
             let standing = standing.word();
             return Some(format!(
-                "the token's maker `{name}` is {standing}, so it administers nothing; have someone else rotate it"
+                "the token's creator `{name}` is {standing}, so it administers nothing; have someone else rotate it"
             ));
         }
         let team = self.teams().find(|team| team.is_locked)?.name;

@@ -34,7 +34,7 @@ pub enum Error {
     #[error("more than {0} keys at {1}")]
     TooManyKeys(usize, Position),
     /// An object has a key twice.
-    #[error("the key {key:?} stands twice at {at}")]
+    #[error("the key {key:?} appears twice at {at}")]
     RepeatedKey {
         /// Its first 64 characters, as the text of a body belongs in no log.
         key: String,

@@ -62,7 +62,7 @@ fn a_repeated_key_is_named_with_its_places() {
     for others in [0, 20] {
         let others: String = (0..others).map(|key| format!(r#""{key}":0,"#)).collect();
         let error = check(format!("[{{\"a\":1,{others}\n\"\\u0061\": 2\n}}]").as_bytes(), 100).unwrap_err();
-        assert_eq!(error.to_string(), r#"the key "a" stands twice at line 2 column 8"#);
+        assert_eq!(error.to_string(), r#"the key "a" appears twice at line 2 column 8"#);
         assert!(matches!(error, Error::RepeatedKey { object_end, .. } if object_end.to_string() == "line 3 column 1"));
     }
 }

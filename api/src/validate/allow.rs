@@ -32,7 +32,7 @@ fn check_fields(spec: &Spec, report: &mut Report) {
         if spec.is_anonymous {
             let advice =
                 if path == OF_SERVICE { "remove one of them" } else { "move this part to a Service of its own" };
-            report.add(path, format!("can't stand beside `spec.isAnonymous`, with which nobody logs in; {advice}"));
+            report.add(path, format!("can't be combined with `spec.isAnonymous`, with which nobody logs in; {advice}"));
         } else if path.starts_with("spec.dynamicConfig") {
             report.add(
                 path,

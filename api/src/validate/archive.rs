@@ -60,7 +60,7 @@ fn bucket(text: &str) -> Result<(), String> {
 /// Servers differ in how they read other characters, which breaks signatures.
 fn path(text: &str) -> Result<(), String> {
     match text.chars().find(|char| !char.is_ascii_alphanumeric() && !"/-._".contains(*char)) {
-        Some(char) => Err(format!("{char:?} can't stand in its path; use letters, digits, `-`, `.` and `_`")),
+        Some(char) => Err(format!("{char:?} isn't allowed in its path; use letters, digits, `-`, `.` and `_`")),
         None => url::rewrite_path(text).map_err(|message| format!("its path: {message}")),
     }
 }

@@ -131,7 +131,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             refuse(&unused, "has no effect in a target's configuration; write it beside `models`");
         }
         if !block.models.is_empty() {
-            refuse(&[(".model", block.model.is_some())], "can't stand beside `models`; use `model` of a target");
+            refuse(&[(".model", block.model.is_some())], "can't be combined with `models`; use `model` of a target");
             let is_unused = !is_inherited && !targets.contains(name);
             let is_short = spec.mode() == Mode::Llm;
             let of_targets = [
@@ -343,7 +343,7 @@ fn check_plugins<'s>(
             }
             Some(plugin::Type::SemanticCache(settings)) => {
                 if block.phase() == Phase::PreAuth {
-                    report.add(&format!("{path}.phase"), "policies are asked before a cache");
+                    report.add(&format!("{path}.phase"), "policies are evaluated before a cache");
                 }
                 if block.is_shadow {
                     report.add(&format!("{path}.isShadow"), plugins::NO_SHADOW);

@@ -279,7 +279,7 @@ fn fixed(path: &str, direct: &Direct, report: &mut Report) {
         let path = format!("{path}.headers[{index}].eval");
         access::expression(&path, &header.eval, access::EXPRESSION_BYTES_MAX, report);
         if !header.value.is_empty() {
-            report.add(&path, "can't stand beside `value`");
+            report.add(&path, "can't be combined with `value`");
         }
     }
     // What an expression makes is checked for each request.

@@ -27,10 +27,10 @@ pub(super) fn path(at: &str, block: &Path, report: &mut Report) {
         return;
     }
     if !add_prefix.is_empty() || !remove_prefix.is_empty() {
-        report.add(&at, "can't stand beside `addPrefix` or `removePrefix`");
+        report.add(&at, "can't be combined with `addPrefix` or `removePrefix`");
     }
     if *is_mount {
-        report.add(&at, "can't stand beside `isMount`");
+        report.add(&at, "can't be combined with `isMount`");
     }
     report.length(&at, replace, PATH_BYTES_MAX);
     let mut sample = replace.clone();
@@ -74,7 +74,7 @@ pub(super) fn redirect(at: &str, block: &Redirect, has_path: bool, report: &mut 
     if !url.is_empty() {
         let at = format!("{at}.url");
         if has_path || !scheme.is_empty() || !hostname.is_empty() || *port != 0 {
-            report.add(&at, "can't stand beside `scheme`, `hostname`, `port` or `http.path`");
+            report.add(&at, "can't be combined with `scheme`, `hostname`, `port` or `http.path`");
         }
         report.length(&at, url, LOCATION_BYTES_MAX);
         location(&at, url, report);

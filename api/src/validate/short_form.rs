@@ -28,7 +28,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
         report.add(field, "needs `spec.mode` HTTP, WEB, GRPC, LLM or MCP");
     }
     if crate::route::is_routed(spec) {
-        report.add(field, "can't stand beside `spec.route` or `spec.listeners`, which Kubernetes' routes write");
+        report.add(field, "can't be combined with `spec.route` or `spec.listeners`, which Kubernetes' routes write");
     }
     if !spec.upstream.is_empty() {
         own_upstream(spec, mode, report);
@@ -82,7 +82,7 @@ fn rules(spec: &Spec) -> Option<&'static str> {
 
 fn conflicts(short: &str, long: [Option<&str>; 3], report: &mut Report) {
     for long in long.into_iter().flatten() {
-        report.add(short, format!("can't stand beside `{long}`, which also says where requests go; keep one"));
+        report.add(short, format!("can't be combined with `{long}`, which also says where requests go; keep one"));
     }
 }
 

@@ -182,7 +182,7 @@ fn target(path: &str, block: &ExternalAuthorization, report: &mut Report) {
     let at = format!("{path}.pathTemplate");
     report.length(&at, template, PATH_BYTES_MAX);
     if !block.path.is_empty() || block.protocol() == Protocol::EnvoyHttp {
-        report.add(&at, "can't stand beside `path` or `protocol: ENVOY_HTTP`");
+        report.add(&at, "can't be combined with `path` or `protocol: ENVOY_HTTP`");
     } else if !Variables::SAMPLE.target(template).is_some_and(|sample| is_target(&sample)) {
         report.add(&at, format!("expected an escaped path that begins with `/`; {}", Variables::KNOWN));
     }

@@ -47,7 +47,7 @@ pub fn is_reserved_header(name: &str) -> bool {
 /// What is wrong with it, in a sentence.
 pub fn endpoint(text: &str, protocol: Protocol) -> Result<(::url::Url, bool), String> {
     if text.contains('@') {
-        return Err("a user or password can't stand in the URL; send an `Authorization` header".to_owned());
+        return Err("a user or password isn't allowed in the URL; send an `Authorization` header".to_owned());
     }
     let (url, _) = url::strict(text)?;
     let is_grpc = protocol == Protocol::Grpc || (protocol == Protocol::Unset && url.port() == Some(GRPC_PORT));
@@ -138,7 +138,7 @@ fn header(path: &str, header: &Header, report: &mut Report) {
     }
     match &header.r#type {
         Some(header::Type::Value(value)) if value.bytes().any(|byte| !(b' '..=b'~').contains(&byte)) => {
-            report.add(&format!("{path}.value"), "only printable ASCII can stand in a header");
+            report.add(&format!("{path}.value"), "only printable ASCII is valid in a header");
         }
         Some(header::Type::Value(value)) => report.length(&format!("{path}.value"), value, HEADER_BYTES_MAX),
         Some(header::Type::FromSecret(name)) => report.plain_name(&format!("{path}.fromSecret"), name),

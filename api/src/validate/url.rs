@@ -78,7 +78,7 @@ pub fn token_endpoint(text: &str) -> Result<Url, String> {
 /// What is wrong with it, in a sentence that has neither its path nor its query.
 pub fn webhook(text: &str) -> Result<Url, String> {
     if Url::parse(text).is_ok_and(|url| url.authority().contains('@')) {
-        return Err("a user or password can't stand in the URL; let the receiver verify `signingSecret`".to_owned());
+        return Err("a user or password isn't allowed in the URL; let the receiver verify `signingSecret`".to_owned());
     }
     let (url, _) = strict(text)?;
     if matches!(url.scheme(), "http" | "https") { Ok(url) } else { Err("expected an http or https URL".to_owned()) }
@@ -112,7 +112,7 @@ pub(super) fn strict(text: &str) -> Result<(Url, &str), String> {
     }
     // The parser repairs much; what it would repair is refused, so that everyone reads the same host.
     if let Some(char) = text.chars().find(|char| !char.is_ascii_graphic() || *char == '\\') {
-        return Err(format!("{char:?} can't stand in a URL"));
+        return Err(format!("{char:?} isn't allowed in a URL"));
     }
     let Some((_, rest)) = text.split_once("://") else {
         return Err("needs a scheme, for example `https://host`".to_owned());
@@ -121,7 +121,7 @@ pub(super) fn strict(text: &str) -> Result<(Url, &str), String> {
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, tail) = rest.split_at(end);
     if authority.contains('@') {
-        return Err("a user or password can't stand in the URL; use `http.auth` with a Secret".to_owned());
+        return Err("a user or password isn't allowed in the URL; use `http.auth` with a Secret".to_owned());
     }
     let host = match authority.rsplit_once(':') {
         Some((_, "")) => return Err("the port is missing after `:`".to_owned()),
@@ -162,7 +162,7 @@ pub(super) fn canonical_path(path: &str) -> Result<(), String> {
     if let Some(char) =
         path.chars().find(|char| !char.is_ascii_alphanumeric() && !"-._~!$&'()*+,;=:@/%".contains(*char))
     {
-        return Err(format!("{char:?} can't stand in a path"));
+        return Err(format!("{char:?} isn't allowed in a path"));
     }
     for (index, _) in path.match_indices('%') {
         let digits =
@@ -213,12 +213,12 @@ mod tests {
             ("", "missing"),
             ("example.com", "needs a scheme"),
             ("http:example.com", "needs a scheme"),
-            ("http:\\\\example.com", "can't stand"),
+            ("http:\\\\example.com", "isn't allowed"),
             ("http://", "not a URL"),
             ("tcp://:80", "not a URL"),
-            ("http://a b", "can't stand"),
-            ("http://a\n", "can't stand"),
-            ("http://bücher.example", "can't stand"),
+            ("http://a b", "isn't allowed"),
+            ("http://a\n", "isn't allowed"),
+            ("http://bücher.example", "isn't allowed"),
             ("http://user:pass@host", "user or password"),
             ("http://user@host", "user or password"),
             ("http://host:", "port is missing"),
@@ -273,12 +273,12 @@ mod tests {
             ("/v1/../x", "`..`"),
             ("/.", "`..`"),
             ("/%2e%2E/x", "`..`"),
-            ("/a?b", "can't stand"),
-            ("/a#b", "can't stand"),
-            ("/a b", "can't stand"),
-            ("/a\\b", "can't stand"),
-            ("/ä", "can't stand"),
-            ("/a\0", "can't stand"),
+            ("/a?b", "isn't allowed"),
+            ("/a#b", "isn't allowed"),
+            ("/a b", "isn't allowed"),
+            ("/a\\b", "isn't allowed"),
+            ("/ä", "isn't allowed"),
+            ("/a\0", "isn't allowed"),
             ("/%2f", "encoded slashes"),
             ("/%5C", "encoded slashes"),
             ("/%252e", "encoded slashes"),

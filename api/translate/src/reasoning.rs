@@ -72,7 +72,7 @@ pub fn resolve<'a>(amount: &'a Reasoning, provider: Provider, name: &str) -> Res
     match amount {
         _ if model.lacks(Feature::Reasoning) => Ok(Setting::Absent),
         _ if is_other_on_bedrock && effort_field(name).is_none() => {
-            Err(refused("it isn't known how to tell this model; use another one"))
+            Err(refused("the gateway doesn't know how to set this model's reasoning; use another one"))
         }
         Reasoning::Off => off(),
         Reasoning::Level(level) => {

@@ -22,7 +22,7 @@ fuzz_target!(|text: &[u8]| {
                 let found = serde_json::from_slice(&well_formed(&encoded)).expect("the output is JSON");
                 assert!(is_same(&found, expected), "{found} for {expected}");
             }
-            (Err(error), Ok(_)) => assert!(error.contains("stands twice"), "{error}"),
+            (Err(error), Ok(_)) => assert!(error.contains("appears twice"), "{error}"),
             (Ok(_), Err(error)) => panic!("accepted despite: {error}"),
         }
     }

@@ -43,7 +43,7 @@ pub struct Arguments {
     /// In a period, also show routine changes such as invitations and keys, and more than five of each team
     #[arg(long)]
     all: bool,
-    /// Show so many revisions at most [default: 20, or all with --since]
+    /// Show at most N revisions [default: 20, or all with --since]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
     /// Print the result in this format

@@ -111,7 +111,7 @@ fn report(user: &str, all: &Offboarding, grants: &[AccessGrant]) -> String {
     let resources = all.resources.iter().map(|it| vec![it.kind.clone(), it.name.clone()]);
     let tokens = all.tokens.iter().map(|it| {
         let works = if it.is_current { "its token".to_owned() } else { count(it.sessions.len(), "earlier Session") };
-        let by = if it.is_maker_deleted && all.standing != "deleted" { "a deleted namesake" } else { "" };
+        let by = if it.is_maker_deleted && all.standing != "deleted" { "a deleted User of the same name" } else { "" };
         vec![it.credential.clone(), it.r#type.clone(), it.user.clone(), works, by.to_owned()]
     });
     let sections: [(&[&str], Vec<_>); 5] = [

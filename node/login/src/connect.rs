@@ -297,7 +297,7 @@ impl Issued {
             || !access.bytes().all(|byte| byte.is_ascii_graphic())
             || refresh.len() > TOKEN_BYTES_MAX
         {
-            return Err("without a token that can stand in a header");
+            return Err("without a token that is valid in a header");
         }
         let life_seconds = oauth::life_seconds(&document["expires_in"]);
         Ok(Self { access: access.to_owned(), refresh: refresh.to_owned(), life_seconds })

@@ -48,7 +48,7 @@ impl Reserve {
         }
         let (free, path, kept) = (space.free >> 20, path.display(), kept >> 20);
         let message = format!(
-            "{free} MiB are free on the disk of {path}, and {kept} are left to the cluster's state: make room there"
+            "{free} MiB are free on the disk of {path}, and {kept} are reserved for the cluster's state: make room there"
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, message))
     }

@@ -72,7 +72,7 @@ pub struct Settings {
     /// `ADDRESS:PORT` that serves `/metrics`, `/startupz`, `/livez` and `/readyz` over plain HTTP [default: none]
     #[arg(long, env = "OCTELIUM_NODE_METRICS_LISTEN", value_name = "ADDRESS")]
     pub metrics_listen: Option<String>,
-    /// Bytes of recent access records that are kept for `octeliumctl logs` and `top` [default: 8MiB; 0 with accessLog off]
+    /// Bytes of recent access records that are kept for `octeliumctl logs` and `top` [default: 8MiB; 0 with accessLog off and no records on disk]
     #[arg(long, env = "OCTELIUM_NODE_RECENT_RECORDS_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<usize>)]
     #[serde(default, deserialize_with = "size")]
     pub recent_records_bytes_max: Option<usize>,

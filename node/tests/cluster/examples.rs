@@ -98,7 +98,7 @@ async fn the_example_of_plugins_limits_checks_and_answers() {
         ("no JSON", "/users", no_json, 400),
         ("more than one value", "/users", not_one, 400),
         ("nothing", "/users", "", 400),
-        ("a name that stands twice", "/users", r#"{"name": "ann", "name": ""}"#, 400),
+        ("a name that appears twice", "/users", r#"{"name": "ann", "name": ""}"#, 400),
         ("a schema of another path", "/groups", r#"{"name": "ann"}"#, 400),
     ] {
         let answer = call(post("my-api", target, body)).await;

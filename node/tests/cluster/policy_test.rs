@@ -103,7 +103,7 @@ spec:
             "8:7: ci may use orders: it is allowed by the rule `read` of Policy `orders`, not by the rule `office`",
             "9:7: ci may PUT orders: the decision depends on what the test leaves out: address",
             "11:7: ci may not use orders: it is allowed by the rule `read` of Policy `orders`",
-            "12:7: ci may not use ordres: it is refused with HOST_UNKNOWN before any rule is asked",
+            "12:7: ci may not use ordres: it is refused with HOST_UNKNOWN before any rule is evaluated",
             "14:12: nobody may not use orders: there is no User `nobody`",
             "16:12: a member of nobody may not use orders: there is no Group `nobody`",
             "FAIL  wrong: 7 of 7 requests\n0 passed, 7 failed",

@@ -120,7 +120,7 @@ async fn a_root_that_is_disabled_denied_and_without_sessions_gets_in() {
     // Even a root that somebody deleted.
     deputy.core().delete_user(deletion("root")).await.unwrap();
     let anew = rescue(&node.data_dir, &[]).await;
-    assert!(anew.errors.contains("the User root was gone, and is made anew"), "{anew:?}");
+    assert!(anew.errors.contains("the User root was missing, and is created again"), "{anew:?}");
     assert_eq!(may_list(&caller(&node, &anew.out).await).await, Ok(()));
     assert_eq!(node.signal("TERM").await.code, Some(0));
 }

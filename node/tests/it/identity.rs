@@ -105,7 +105,7 @@ async fn what_is_no_access_token_of_this_cluster_is_401() {
         (
             "one that was never issued",
             keys.mint(&Token { id: said.id ^ 1, ..said }),
-            "the token was replaced or its life is over",
+            "the token was replaced or has expired",
         ),
     ] {
         let mut call = get("svc", "/");

@@ -67,7 +67,7 @@ async fn without_the_secret_nothing_is_sent() {
     let answer = cluster.call(&get("svc", "/").token(&token)).await;
     assert_eq!(answer.short(), (502, "SECRET_UNAVAILABLE"));
     let record = cluster.record_of(&answer).await;
-    assert_eq!(record["error"]["cause"], "Secret `key` can't stand in a header");
+    assert_eq!(record["error"]["cause"], "Secret `key` isn't valid in a header");
     assert_eq!(record["entry"]["common"]["status"], "ALLOWED", "the caller did nothing wrong");
     assert!(upstream.seen().is_empty());
 }

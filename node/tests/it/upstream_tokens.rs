@@ -198,7 +198,7 @@ async fn the_record_says_what_the_server_answered_and_nothing_secret() {
         ("400 Bad Request", body(r#"{"error":"s3cret"}"#), "answered 400"),
         ("200 OK", body(r#"{"error":"access_denied"}"#), "answered 200 (`access_denied`)"),
         ("302 Found", body(""), "answered 302"),
-        ("200 OK", body("<html>s3cret"), "answered 200 with something else than a token"),
+        ("200 OK", body("<html>s3cret"), "answered 200 with something other than a token"),
         ("200 OK", body("{}"), "answered 200 without a token"),
         (
             "200 OK",
@@ -208,7 +208,7 @@ async fn the_record_says_what_the_server_answered_and_nothing_secret() {
         (
             "200 OK",
             body(r#"{"access_token":"s3cret\r\nx: y"}"#),
-            "answered 200 with a token that can't stand in a header",
+            "answered 200 with a token that isn't valid in a header",
         ),
         ("200 OK", long, "answered 200, and then: body is too large"),
     ]

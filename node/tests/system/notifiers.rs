@@ -172,7 +172,7 @@ async fn many_events_become_a_summary_and_markup_stays_text() {
 
     let bodies = receiver.bodies("/all", 2).await;
     let summary = &bodies.iter().find(|body| body["type"] == "budget.warning").unwrap()["data"];
-    assert_eq!((&summary["count"], &summary["title"]), (&json!(30), &json!("30 budgets near their end")));
+    assert_eq!((&summary["count"], &summary["title"]), (&json!(30), &json!("30 budgets near their limit")));
     assert!(summary["detail"].as_str().unwrap().ends_with("has reached 5 %\nand 25 more"), "{summary}");
     assert!(summary["url"].as_str().unwrap().ends_with("/console/notifications"), "{summary}");
 }

@@ -78,7 +78,7 @@ impl<'de> Visitor<'de> for Any {
             if map.contains_key(&key) {
                 // A text belongs in no log: a long key is cut.
                 let shown: String = key.chars().take(64).collect();
-                return Err(Error::custom(format!("the key {shown:?} stands twice")));
+                return Err(Error::custom(format!("the key {shown:?} appears twice")));
             }
             map.insert(key, value);
         }

@@ -129,7 +129,7 @@ impl PartsFile {
         match fs::read(&path) {
             Ok(bytes) => parts.restore(parse(&bytes, boot_time_ns())),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
-            Err(error) => tracing::warn!(%error, "this node's parts of rate limits can't be read, so they begin anew"),
+            Err(error) => tracing::warn!(%error, "this node's parts of rate limits can't be read, so they are reset"),
         }
         Arc::new(Self { parts, path, open: Mutex::default() })
     }

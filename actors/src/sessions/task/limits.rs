@@ -56,7 +56,7 @@ impl Limit {
         // A child can't ask for more than its parent has, so the innermost list is the narrowest.
         let mut lists = session.tasks().iter().map(|link| self.list(&link.grant));
         let list = lists.rfind(|list| !list.is_empty()).unwrap_or_default().join("`, `");
-        format!("{reason}: This task may use only the {noun} `{list}`. Its person can start one with another `{flag}`.")
+        format!("{reason}: This task may use only the {noun} `{list}`. Its User can start one with another `{flag}`.")
     }
 }
 

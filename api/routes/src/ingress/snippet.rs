@@ -97,7 +97,7 @@ pub(super) fn read(reader: &mut Reader<'_>, name: &str, level: Level) -> Option<
         notes.warnings.push(format!("its `deny` also holds for callers whom `{other}` admits"));
     }
     if block.rewrite.is_some() && reader.has("rewrite-target") {
-        notes.errors.push("`rewrite`: can't stand beside `rewrite-target`".into());
+        notes.errors.push("`rewrite`: can't be combined with `rewrite-target`".into());
     }
     if !notes.ignored.is_empty() {
         reader.warn(name, format!("ignored, since it only tunes nginx: {}", notes.ignored.join(", ")));

@@ -108,7 +108,7 @@ pub(super) fn prompt(path: &str, block: &Prompt, report: &mut Report) {
             }
             let is_new = matches!(message.position(), message::Position::NewBefore | message::Position::NewAfter);
             if is_new && message.selector() == message::Selector::All {
-                report.add(&format!("{path}.message.selector"), "a new message stands beside the FIRST or the LAST");
+                report.add(&format!("{path}.message.selector"), "a new message goes next to the FIRST or the LAST");
             }
             content("message", &message.content, report);
         }

@@ -37,7 +37,7 @@ pub(in crate::validate) fn check(spec: &Spec, report: &mut Report) {
             }
             ("", _) => {}
             (name, None) => report.owned_name(&at("fromSecret"), name),
-            (_, Some(_)) => report.add(&at("auth"), "can't stand beside `fromSecret`"),
+            (_, Some(_)) => report.add(&at("auth"), "can't be combined with `fromSecret`"),
         }
     }
 }

@@ -536,7 +536,10 @@ impl Plan {
                 Some(Step::Delete(_)) => {}
                 Some(Step::Put(put)) => {
                     let kind = stored.object.kind();
-                    let message = format!("{kind} `{}` goes with what the same change deletes", stored.object.name());
+                    let message = format!(
+                        "{kind} `{}` is deleted together with another resource that this change deletes",
+                        stored.object.name()
+                    );
                     let violation = Violation::at(format!("{}metadata.name", put.path), message);
                     self.violations.push(violation);
                 }

@@ -128,7 +128,7 @@ impl Store {
             let index = self.state().index();
             timeout(VIEWS_WITHIN, self.views.reached(index))
                 .await
-                .map_err(|_| Rejection::new(Code::Unavailable, "the views don't follow the replicated state"))
+                .map_err(|_| Rejection::new(Code::Unavailable, "this node is slow to load the latest changes"))
         })
     }
 
@@ -192,7 +192,7 @@ impl Store {
                     return Ok(Done { value: (), index, revision, proposal });
                 }
                 (Outcome::Conflict { kind, name, reason }, _) => {
-                    tracing::info!(%kind, name, reason, "a change met another one and is planned anew");
+                    tracing::info!(%kind, name, reason, "a change conflicted with another one and is retried");
                     drop(alone);
                     self.catch_up().await?;
                     alone = self.one_by_one.lock().await;
@@ -200,7 +200,7 @@ impl Store {
                 }
             }
         }
-        Err(Rejection::new(Code::OutOfRange, "other changes came first again and again; try again").into())
+        Err(Rejection::new(Code::OutOfRange, "the change kept conflicting with other changes; try again").into())
     }
 
     /// Like [`Self::change`], but planned once and under the caller's request id: a repeated id has no second effect.
@@ -263,7 +263,9 @@ impl Store {
                     Ok(())
                 }
                 Ok(Outcome::Conflict { .. }) if attempts < ATTEMPTS => continue,
-                Ok(Outcome::Conflict { .. }) => Err(Rejection::new(Code::OutOfRange, "other changes came first")),
+                Ok(Outcome::Conflict { .. }) => {
+                    Err(Rejection::new(Code::OutOfRange, "the change conflicted with other changes"))
+                }
                 Err(rejection) => Err(rejection),
             };
             return Ok((value, proposal, committed));
@@ -345,7 +347,7 @@ impl Store {
                     .await
                     .is_err()
             {
-                tracing::warn!(index, "the views don't follow the replicated state; the change is done nevertheless");
+                tracing::warn!(index, "this node is slow to load the latest changes; the change is done nevertheless");
             }
         })
     }

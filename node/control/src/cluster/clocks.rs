@@ -120,7 +120,7 @@ impl Control {
                         tracing::warn!(
                             node,
                             skew_seconds,
-                            "clock skew: the clock differs from the time that the cluster has counted. Correct it, unless the \
+                            "clock skew: the clock differs from cluster time. Correct it, unless the \
                              cluster was stopped for that long. Only what has expired by both times is deleted"
                         );
                     }

@@ -75,7 +75,7 @@ impl Control {
                 by,
                 changes = changes.join("; "),
                 detached,
-                "the User root is to get a new authentication token"
+                "the User root will get a new authentication token"
             );
             Ok::<_, Rejection>(planned)
         });
@@ -112,7 +112,7 @@ fn rescue(plan: &mut Plan, mut credential: Credential, detach_policies: bool) ->
     let mut root = match stored.as_ref().map(|stored| &stored.object) {
         Some(Object::User(root)) => root.clone(),
         _ => {
-            found.changes.push("the User root was gone, and is made anew".to_owned());
+            found.changes.push("the User root was missing, and is created again".to_owned());
             bootstrap::root()
         }
     };

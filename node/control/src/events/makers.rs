@@ -30,7 +30,7 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
             subject: name,
             title: format!("Key {name} of {} was made by {}, who is {}", user.name, maker.name, maker.standing.word()),
             detail: format!(
-                "It still reaches Services, and its maker may have kept it. A key administers nothing until it is rotated: \
+                "It still reaches Services, and its creator may have kept it. A key administers nothing until it is rotated: \
                  octeliumctl offboard {} --rotate",
                 maker.name
             ),

@@ -132,7 +132,7 @@ fn failure(expectation: &Expectation<'_>, decided: &Decided) -> Option<String> {
             return Some(format!("the decision depends on what the test leaves out: {}", decided.unknown.join(", ")));
         }
         // Otherwise a misspelt Service would pass for a denial.
-        _ if reason != decided.reason => return Some(format!("it is refused {by} before any rule is asked")),
+        _ if reason != decided.reason => return Some(format!("it is refused {by} before any rule is evaluated")),
         _ => ("is refused", Verdict::Denied),
     };
     if expectation.verdict != verdict {

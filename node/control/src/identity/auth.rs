@@ -51,7 +51,7 @@ pub enum LoginError {
         max: u32,
     },
     /// This kind of Session isn't renewed with a refresh token.
-    #[error("this kind of Session goes on in another way")]
+    #[error("this kind of Session can't be renewed this way")]
     WrongFlow,
     /// Too many authentications in a short time.
     #[error("too many authentications in a short time")]

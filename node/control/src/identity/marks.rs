@@ -33,7 +33,7 @@ pub enum MarkError {
     Full,
     #[error("the Session is gone")]
     SessionEnded,
-    #[error("other changes of the Session came first; try again")]
+    #[error("this conflicted with other changes of the Session; try again")]
     Conflict,
     #[error("rules with marks need the cluster's leader, which doesn't answer; try again later")]
     Unavailable,

@@ -36,7 +36,7 @@ pub async fn list(
     let (field, kind, name) = match (request.team.is_empty(), request.group.is_empty()) {
         (_, true) => ("team", Kind::Namespace, request.team.clone()),
         (true, false) => ("group", Kind::Group, request.group.clone()),
-        (false, false) => return Err(Rejection::at("group", "can't stand beside `team`")),
+        (false, false) => return Err(Rejection::at("group", "can't be combined with `team`")),
     };
     if let Some(violation) = octelium_api::name::violation(kind, &name) {
         return Err(Rejection::at(field, violation));

@@ -111,7 +111,7 @@ async fn deliver_first(inner: &Inner, uid: &str) -> Option<()> {
         pause(inner, uid, &settings, &mut backoff, retry_after).await;
         store.catch_up().await.ok()?;
     }
-    tracing::warn!(id = message.id, "a message is given up, because its receiver refuses the content");
+    tracing::warn!(id = message.id, "a message is dropped, because its receiver refuses the content");
     remove(inner, uid, &key, |head| Head { skipped: head.skipped + 1, ..head }).await;
     Some(())
 }

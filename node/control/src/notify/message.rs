@@ -119,7 +119,7 @@ impl Message {
 fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
     let first = events.first().copied().cloned().unwrap_or_default();
     let what = match first.r#type() {
-        Type::BudgetWarning => "budgets near their end",
+        Type::BudgetWarning => "budgets near their limit",
         Type::BudgetSpent => "spent budgets",
         Type::ProviderFailing => "failing providers",
         Type::UpstreamFailing => "failing upstreams",

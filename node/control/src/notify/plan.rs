@@ -280,7 +280,7 @@ impl Round<'_> {
         }
         // Only once the receiver accepts messages again, or this one would be given up too.
         if head.skipped > 0 && head.error.is_empty() && *waiting == 0 {
-            let detail = format!("Messages that were given up because the receiver refused them: {}.", head.skipped);
+            let detail = format!("Messages that were dropped because the receiver refused them: {}.", head.skipped);
             changes.messages.push(Message::overflow(detail, page, *unix));
             changes.skipped_told = head.skipped;
         }

@@ -61,7 +61,7 @@ pub struct Receiver {
 impl Receiver {
     /// The team's permissions are checked again, since they may have been withdrawn.
     pub fn of(inner: &Inner, state: &State, object: &Object) -> Result<Self, Failure> {
-        let Object::Notifier(resource) = object else { return Err("it is no Notifier".to_owned().into()) };
+        let Object::Notifier(resource) = object else { return Err("it isn't a Notifier".to_owned().into()) };
         let mut destinations = None;
         if let Some(team) = name::suffix(object.name()) {
             let team = state.team(team).ok_or_else(|| format!("there is no team `{team}`"))?;

@@ -47,7 +47,7 @@ impl Tool {
         if !matches!(request.protocol, Protocol::Http) || request.operation != Some(self.operation) {
             return Err(Rejection::new(
                 Code::PathInvalid,
-                "the tool's arguments lead to something else than its operation",
+                "the tool's arguments lead to something other than its operation",
             ));
         }
         if route.access != Access::Session {

@@ -174,7 +174,11 @@ impl Shadows {
     ) {
         let mut holding = Holding::default();
         if !JOBS.grow(&mut holding, self.owner, 1, JOBS_MAX) {
-            return self.note(kind, name, Verdict::Unknown("the node has too many shadows at work".to_owned()));
+            return self.note(
+                kind,
+                name,
+                Verdict::Unknown("the node has too many shadow checks in progress".to_owned()),
+            );
         }
         self.jobs.set(self.jobs.get() + 1);
         let (job, work) = (Job { shadows: self.clone(), holding }, Box::pin(work));

@@ -45,7 +45,7 @@ const AWAITED_MAX: usize = 8192;
 const TOKEN_BYTES_MAX: usize = 512;
 /// Why a genuine token is refused that has ended, or that is newer than the view.
 const SESSION_UNKNOWN: &str = "the token's Session is gone";
-const TOKEN_UNKNOWN: &str = "the token was replaced or its life is over";
+const TOKEN_UNKNOWN: &str = "the token was replaced or has expired";
 
 /// Verifies access tokens for one worker, and remembers those that are genuine.
 pub struct TokenVerifier {

@@ -111,7 +111,7 @@ pub(crate) fn check(request: &Request, session: &SessionEntry) -> Result<(), Rej
         }
     }
     match login::is_owed(session.authenticator_action) {
-        true => Err(Rejection::new(Code::StepUpRequired, "the Session owes a second factor")),
+        true => Err(Rejection::new(Code::StepUpRequired, "the Session still needs a second factor")),
         false => Ok(()),
     }
 }

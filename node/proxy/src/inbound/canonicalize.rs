@@ -35,13 +35,13 @@ pub enum Error {
     #[error("the path has a character in more bytes than it takes")]
     Encoding,
     /// `.` or `..` beside a backslash.
-    #[error("a dot segment stands beside a backslash")]
+    #[error("a dot segment is next to a backslash")]
     Backslash,
     /// `..;x` and `.. `: some upstreams cut parameter and blank off, and what is left is a dot segment.
-    #[error("a dot segment has a parameter or a blank behind it")]
+    #[error("a dot segment is followed by a parameter or a space")]
     Parameter,
     /// An encoded slash and dot segments: two readings.
-    #[error("the path has two readings")]
+    #[error("the path has two interpretations")]
     Ambiguous,
 }
 

@@ -78,6 +78,6 @@ fn response(
     let mut response = Response::new(status);
     match response.headers.try_append(&header::LOCATION, location.as_bytes()) {
         true => Ok(response),
-        false => Err(Rejection::new(Code::PathInvalid, "the target can't stand in `Location`")),
+        false => Err(Rejection::new(Code::PathInvalid, "the target isn't valid in `Location`")),
     }
 }

@@ -120,7 +120,7 @@ pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: 
         return Ok(());
     }
     if url::form_urlencoded::parse(request.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == "key") {
-        let cause = "a key in the URL would stand in logs; send it in the header `x-goog-api-key`";
+        let cause = "a key in the URL would appear in logs; send it in the header `x-goog-api-key`";
         return Err(Rejection::new(Code::PromptInvalid, cause));
     }
     let headers = &mut request.headers;

@@ -230,7 +230,7 @@ fn sent(all: &Headers) -> Result<Sent<'_>, Fault> {
         let mut values = all.get_all(name);
         match (values.next(), values.next()) {
             (value, None) => Ok(value),
-            _ => Err(Fault::new(HEADER_MISMATCH, format!("the header `{name}` stands twice"))),
+            _ => Err(Fault::new(HEADER_MISMATCH, format!("the header `{name}` appears twice"))),
         }
     };
     Ok(Sent {

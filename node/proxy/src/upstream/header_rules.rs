@@ -109,7 +109,7 @@ pub fn evaluate(config: &EffectiveConfig, context: &Context<'_>) -> Result<Evalu
                     } else if is_value(&text) {
                         HeaderValue::from_str(&text).map_err(|error| error.to_string())
                     } else {
-                        Err("makes something else than printable ASCII without blanks around it".into())
+                        Err("gives something other than printable ASCII without spaces around it".into())
                     }
                 });
                 values.push(value.map_err(|cause| invalid(rule.name(), &cause))?);

@@ -85,7 +85,7 @@ impl Secrets {
             HeaderFormat::Plain => plain.to_vec(),
         };
         let mut value =
-            HeaderValue::from_bytes(&bytes).map_err(|_| format!("Secret `{secret}` can't stand in a header"))?;
+            HeaderValue::from_bytes(&bytes).map_err(|_| format!("Secret `{secret}` isn't valid in a header"))?;
         value.set_sensitive(true);
         opened.insert(key, (stored.clone(), value.clone()));
         Ok(value)

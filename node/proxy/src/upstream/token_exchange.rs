@@ -74,7 +74,7 @@ impl ExchangedTokens {
         let mut asking = (self.ask)(request);
         let token = in_flight::or_revoked(exchange, Pin::new(&mut asking)).await?.map_err(rejection)?;
         let header = bearer(&token.text)
-            .ok_or_else(|| Rejection::new(Code::TokenUnavailable, "the token can't stand in a header"))?;
+            .ok_or_else(|| Rejection::new(Code::TokenUnavailable, "the token isn't valid in a header"))?;
         self.copies.borrow_mut().insert(key, (header.clone(), token.renew_unix.min(now + KEPT_SECONDS)));
         Ok(header)
     }

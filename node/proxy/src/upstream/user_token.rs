@@ -89,7 +89,7 @@ impl UserTokens {
         }
         let mut asking = (self.renew)(Wanted { service: route.uid.clone(), prefix, client: client.clone(), refused });
         match in_flight::or_revoked(exchange, Pin::new(&mut asking)).await?.map_err(unavailable)? {
-            Some(token) => bearer(&token).ok_or_else(|| unavailable("the token can't stand in a header".to_owned())),
+            Some(token) => bearer(&token).ok_or_else(|| unavailable("the token isn't valid in a header".to_owned())),
             None => Err(self.missing(client, exchange, route)),
         }
     }

@@ -68,7 +68,7 @@ impl Write for ReservingSink {
             self.is_short = free < wanted;
             if self.is_short {
                 return Err(io::Error::other(format!(
-                    "{} MiB are free on the disk of {}, and {} are left to the cluster's state (accessLogFreeBytesMin): make room there, or log to another disk",
+                    "{} MiB are free on the disk of {}, and {} are reserved for the cluster's state (accessLogFreeBytesMin): make room there, or log to another disk",
                     free >> 20,
                     self.state.display(),
                     least >> 20

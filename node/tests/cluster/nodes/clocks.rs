@@ -48,7 +48,7 @@ async fn certificates_of_a_node_that_started_with_a_wrong_clock_work_once_it_is_
         let mut node = Member::start_with_clock("+0").await;
         node.restart_with_clock(offset).await;
         node.measures_skew(days).await;
-        node.logs("differs from the time that the cluster has counted").await;
+        node.logs("differs from cluster time").await;
         // The handshake makes the certificate for callers.
         let api = crate::support::api::Api::anonymous(
             node.process().https,

@@ -282,7 +282,7 @@ spec:
         "ok    right: 7 requests",
         "FAIL  wrong: 5 of 5 requests",
         "it needs approval by the rule `large` of Policy `orders`\n",
-        "it is refused with PARAMETER_MISMATCH before any rule is asked",
+        "it is refused with PARAMETER_MISMATCH before any rule is evaluated",
         "the decision depends on what the test leaves out: address",
         "needs approval to use orders/orders/1: it is allowed by the rule `everybody`",
         "it needs approval by the rule `large` of Policy `orders` and the rule `huge` of Policy `orders`",

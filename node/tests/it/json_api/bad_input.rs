@@ -36,7 +36,7 @@ async fn what_is_no_call_gets_its_status_and_a_reason() {
         (request(&list, "{} {}"), 400, "trailing"),
         (request(&list, "common: {}"), 400, "isn't valid JSON"),
         (request(&list, "[]"), 400, "found a list"),
-        (request(&list, r#"{"common": {}, "common": {}}"#), 400, "\"common\" stands twice"),
+        (request(&list, r#"{"common": {}, "common": {}}"#), 400, "\"common\" appears twice"),
         (request(&list, format!("{}{}", "[".repeat(100), "]".repeat(100))), 400, "nested deeper"),
         (request(&list, "[".repeat(100_000)), 400, "recursion limit"),
         (request(&list, format!("[{}0]", "0,".repeat(500_000))), 400, "more than 500000 values"),

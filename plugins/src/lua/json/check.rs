@@ -16,7 +16,7 @@ pub fn check(text: &[u8]) -> Result<(), String> {
     let cause = match (str::from_utf8(text), error) {
         (Err(error), _) => error.to_string(),
         (_, Error::RepeatedKey { object_end, .. }) => {
-            format!("a key stands twice in the object that ends at {object_end}")
+            format!("a key appears twice in the object that ends at {object_end}")
         }
         (_, error @ (Error::Syntax(_) | Error::TooManyKeys(..))) => error.to_string(),
     };

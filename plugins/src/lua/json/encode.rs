@@ -145,7 +145,7 @@ impl Encoder<'_> {
     ) -> Result<()> {
         members.sort_unstable_by(|a, b| a.0[..].cmp(&b.0[..]));
         if members.windows(2).any(|pair| pair[0].0[..] == pair[1].0[..]) {
-            return Err(Error::runtime("a key stands twice, as a number and as a string"));
+            return Err(Error::runtime("a key appears twice, as a number and as a string"));
         }
         let text = source.as_ref().map(|(text, offset)| (text.as_bytes(), *offset));
         let (mut order, mut is_new) = (Vec::with_capacity(members.len()), vec![true; members.len()]);

@@ -57,7 +57,7 @@ impl Lowerer {
                 let name = self.intrinsic(if key.is_some() { "__has_entry" } else { "__has_value" });
                 format!("{name}({})", self.operands(syntax::operands(expr))?.join(", "))
             }
-            Expr::AssignExpr { .. } => return Err(Refusal::new(expr, "an assignment can't stand here")),
+            Expr::AssignExpr { .. } => return Err(Refusal::new(expr, "an assignment isn't allowed here")),
         })
     }
 
@@ -317,7 +317,7 @@ impl Lowerer {
         let arguments = self.operands(arguments.iter().map(|argument| &**argument))?;
         let call = format!("{name}({})", arguments.join(", "));
         match name.as_str() {
-            "walk" if self.scope.is_negated => Err(Refusal::new(function, "`walk` can't stand within `not`")),
+            "walk" if self.scope.is_negated => Err(Refusal::new(function, "`walk` isn't allowed within `not`")),
             // It has many results. Under its own name, the library would loop over them unmetered.
             "walk" => {
                 let results = format!("{}({})", self.intrinsic("__walk"), arguments[0]);

@@ -68,7 +68,9 @@ impl Plan {
                 let advice = match kubernetes::owner(holder) {
                     _ if !self.may_show(holder) => "",
                     Some(_) => "; remove it from that Kubernetes object too",
-                    None => "; if a manifest still lists it there, applying that gives the same to a namesake",
+                    None => {
+                        "; if a manifest still lists it there, applying that gives the same to a new one of that name"
+                    }
                 };
                 let warning = format!("it is removed from `{list}` of {}{advice}", self.mention(holder));
                 warnings.entry(id.clone()).or_default().push(warning);

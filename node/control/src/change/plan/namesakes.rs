@@ -117,7 +117,10 @@ impl Plan {
             for Reference { path, kind, name } in validate::names(holder, |_| true) {
                 let Some(object) = deleted.get(&(kind, name)) else { continue };
                 let holder = format!("{} `{}`", holder.kind(), holder.name());
-                warn(object, format!("{holder} still names it in `{path}`, which will apply to a namesake"));
+                warn(
+                    object,
+                    format!("{holder} still names it in `{path}`, which will apply to a new one of that name"),
+                );
             }
         }
     }
@@ -140,7 +143,9 @@ impl Plan {
                 let (object, rule) = (named[key], format!("a rule of {} `{}`", holder.kind(), holder.name()));
                 let warning = match self.get(*kind, object.uid()) {
                     Some(_) => format!("{rule} already names `{text}`, and now applies to this {kind}"),
-                    None => format!("{rule} still names `{text}`, and will apply to a namesake; edit that rule"),
+                    None => {
+                        format!("{rule} still names `{text}`, and will apply to a new one of that name; edit that rule")
+                    }
                 };
                 warn(object, warning);
             }

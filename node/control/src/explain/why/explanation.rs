@@ -69,7 +69,7 @@ impl Case {
             self.session.as_ref().filter(|_| is_unruled_call).and_then(|it| it.principal.why_no_roles())
             && censor.shows("Session")
         {
-            all.advice = format!("Mind that {cause}.");
+            all.advice = format!("Note that {cause}.");
         }
         all.notes.extend(self.notes_on_marks(decided.verdict, &mut censor));
         self.advise_on_route(&mut all);

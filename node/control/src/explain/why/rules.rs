@@ -43,7 +43,7 @@ pub(super) fn explain(
             }
             _ => format!("read the path as `{}`", other.path()),
         };
-        format!("Some upstreams {how}. Rules must allow every reading, and are shown for this one.")
+        format!("Some upstreams {how}. Rules must allow every interpretation, and are shown for this one.")
     }));
     let context = Context { request: other.or(context.request), ..*context };
     if let Some(recorded) = recorded {
@@ -65,7 +65,7 @@ pub(super) fn explain(
         rules.shown.push(ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) });
     }
     let left_out = count - rules.shown.len();
-    rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were asked.")));
+    rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were evaluated.")));
     rules
 }
 

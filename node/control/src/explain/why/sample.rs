@@ -221,7 +221,7 @@ fn check(caller: &SampleCaller, sample: &SampleRequest) -> Result<(), Rejection>
         (!caller.scopes.is_empty() && caller.user.is_empty(), "caller.scopes", "needs `user`"),
         (!caller.task.is_empty() && named == 0, "caller.task", "needs `user`, `key` or `session`"),
         (caller.marks.len() > MARKS_MAX, "caller.marks", "at most 100"),
-        (!caller.marks.iter().all(|mark| name::is_dotted(mark, 1)), "caller.marks", "has what is no name of a mark"),
+        (!caller.marks.iter().all(|mark| name::is_dotted(mark, 1)), "caller.marks", "has an invalid name of a mark"),
         (!is_address, "caller.address", "is no IP address"),
         (headers.len() > HEADERS_MAX, "request.headers", "at most 100"),
         (head.sum::<usize>() > HEAD_BYTES_MAX, "request", "has more than 64 KiB beside its body"),

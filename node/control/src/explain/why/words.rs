@@ -187,7 +187,7 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
         }
         ("POLICY_BUDGET", _) => (
             "The rules cost too much to evaluate.".to_owned(),
-            "Make the last rule that was asked, or those before it, cheaper.".to_owned(),
+            "Make the last rule that was evaluated, or those before it, cheaper.".to_owned(),
         ),
         ("NO_POLICY_MATCH", Some(_)) => {
             (format!("No rule allows it. {subject} could have, but fails: {error}."), "Correct that rule.".to_owned())

@@ -37,7 +37,7 @@ fn of_actor(plan: &Plan) -> Result<Vec<Maker>, Rejection> {
     }
     if all.len() > MAKERS_MAX {
         let message =
-            format!("your own token comes from a chain of {MAKERS_MAX} makers; have a person rotate it first");
+            format!("your own token comes from a chain of {MAKERS_MAX} creators; have a person rotate it first");
         return Err(Rejection::new(Code::FailedPrecondition, message));
     }
     Ok(all)

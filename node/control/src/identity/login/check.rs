@@ -169,7 +169,7 @@ impl Logins {
                 format!("the last one has failed for {failing} of {all} log-ins; see the leader's log"),
             ),
             None if all == 0 && provider.oidc().is_some() => {
-                (State::Passed, format!("{every}, if the provider gives refresh tokens; `--login` tells"))
+                (State::Passed, format!("{every}, if the provider gives refresh tokens; `--login` checks that"))
             }
             None => (State::Passed, every),
         };
@@ -192,7 +192,7 @@ async fn test_secret(provider: &Provider, metadata: Option<&Metadata>) -> Check 
             }
         }
         Err(error @ ProviderError::Refused(_)) => {
-            check(NAME, State::Warning, format!("{error}, which doesn't tell; try `--login`"))
+            check(NAME, State::Warning, format!("{error}, which is inconclusive; try `--login`"))
         }
         Err(error) => check(NAME, State::Failed, error),
         Ok(_) => check(NAME, State::Failed, "the provider has accepted a made-up code"),

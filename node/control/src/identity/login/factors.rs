@@ -300,7 +300,7 @@ impl Holder {
     pub fn complete(plan: &Plan, entry: &SessionEntry) -> Result<Self, Refusal> {
         let holder = Self::read(plan, entry)?;
         match holder.session.status.as_ref().is_some_and(|status| login::is_owed(status.authenticator_action())) {
-            true => Err(Reason::ProofNeeded.because("the Session owes a second factor")),
+            true => Err(Reason::ProofNeeded.because("the Session still needs a second factor")),
             false => Ok(holder),
         }
     }
@@ -314,11 +314,11 @@ impl Holder {
         let is_owed = login::is_owed(status.authenticator_action());
         // The provider's AAL2 doesn't replace a factor that the rules ask for.
         let cause = if is_owed && self.factors.iter().any(Factor::counts) {
-            "the Session owes a second factor"
+            "the Session still needs a second factor"
         } else if !is_owed && !status.scopes.is_empty() {
             "the Session is limited by scopes"
         } else if !assurance_for_changes(&self.factors).is_met_or_vouched(status, now.unix()) {
-            "the Session's last proof is too old or too weak"
+            "the Session's last authentication is too old or too weak"
         } else {
             return Ok(self);
         };

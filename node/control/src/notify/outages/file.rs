@@ -29,7 +29,7 @@ pub async fn keep(path: PathBuf, mut stored: Vec<Outage>, mut own: watch::Receiv
         match spawn_blocking(move || replace(&path, &bytes)).await.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => stored = report.outages,
             Err(error) => {
-                tracing::debug!(%error, "what was said of an outage can't be stored now");
+                tracing::debug!(%error, "the notification state of an outage can't be stored now");
                 sleep(AGAIN_AFTER).await;
             }
         }

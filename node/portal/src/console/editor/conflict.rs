@@ -92,7 +92,7 @@ impl Conflict {
                 "Your text below doesn't have that change, and would undo it. Add what should stay, and then go on.",
             ),
         };
-        let present = stored.map(|stored| Yaml::of("The present version", &[stored]));
+        let present = stored.map(|stored| Yaml::of("The current version", &[stored]));
         Self { heading: text::prose(&format!("{kind} `{name}` {what}")), advice, entries, present }
     }
 }

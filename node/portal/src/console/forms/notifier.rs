@@ -16,7 +16,7 @@ use crate::console::{Console, Outcome};
 
 pub async fn answer(console: &Console) -> Outcome {
     let place = Place::of(console, Kind::Notifier, "").await?;
-    let lead = "A Notifier sends a message when something needs you, such as a budget near its end or a failing provider, and another when it is over.";
+    let lead = "A Notifier sends a message when something needs you, such as a budget near its limit or a failing provider, and another when it is over.";
     let mut form = Form::new(console, "Add a Notifier", "Add the Notifier", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name", "alerts")));
     let field = Field::new(Control::Secret, "url", "Webhook URL").required();

@@ -24,7 +24,7 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
 
 /// What the events of each type are about.
 pub const TYPES: [(Type, &str); 14] = [
-    (Type::BudgetWarning, "Budgets near their end"),
+    (Type::BudgetWarning, "Budgets near their limit"),
     (Type::BudgetSpent, "Spent budgets"),
     (Type::ProviderFailing, "Failing providers"),
     (Type::UpstreamFailing, "Failing Services"),

@@ -112,7 +112,7 @@ fn describe(token: &Token, is_user_deleted: bool) -> String {
         "INVITATION" => "Unused invitation",
         _ => "Token",
     };
-    let by = if token.is_maker_deleted && !is_user_deleted { ", made by a deleted namesake" } else { "" };
+    let by = if token.is_maker_deleted && !is_user_deleted { ", made by a deleted User of the same name" } else { "" };
     format!("{what} for {}{by}", token.user)
 }
 

@@ -13,7 +13,8 @@ use octelium_plugins::{Reservation, buffer};
 use crate::{respond::Code, tap::tap};
 
 /// Ends a copy that has fallen behind by more than there is room for.
-pub(crate) const NO_ROOM: BodyError = BodyError::Plugin(Code::Overloaded, "there is no room for a shadow's copy");
+pub(crate) const NO_ROOM: BodyError =
+    BodyError::Plugin(Code::Overloaded, "no memory is left to copy the body for shadow mode");
 
 /// What the original has yielded, and the copy hasn't.
 struct Backlog {

@@ -110,7 +110,7 @@ impl Relay {
             });
             drop(meter);
             if !is_complete {
-                return self.fail(Rejection::new(Code::UpstreamClosed, "the stream ended without its end mark"));
+                return self.fail(Rejection::new(Code::UpstreamClosed, "the stream ended without its final event"));
             }
             self.call.meter.0.borrow_mut().close(Ending::Complete);
             self.state = State::Ended;
@@ -140,7 +140,7 @@ impl Relay {
                 self.look(false);
             }
             Ok(_) => {
-                self.fail(Rejection::new(Code::UpstreamMalformed, "the response to a request for a stream is none"))
+                self.fail(Rejection::new(Code::UpstreamMalformed, "a stream was requested, but the response isn't one"))
             }
             Err(failed) => {
                 // The caller has got nothing of the last attempt's stream.

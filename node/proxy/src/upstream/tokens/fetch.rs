@@ -196,7 +196,7 @@ fn read(fetched: &Fetched) -> Result<IssuedToken, FetchError> {
         });
     }
     let useless = |cause: &str| FetchError::failed(format!("answered {} {cause}", status.as_u16()));
-    issued(answer.ok_or_else(|| useless("with something else than a token"))?).map_err(useless)
+    issued(answer.ok_or_else(|| useless("with something other than a token"))?).map_err(useless)
 }
 
 /// A POST of a body of this media type.
@@ -245,7 +245,7 @@ fn issued(answer: TokenResponse) -> Result<IssuedToken, &'static str> {
     if answer.token_type.is_some_and(|kind| !is_bearer(&kind)) {
         return Err("with a token of another type than Bearer");
     }
-    let value = Issued::Bearer(sensitive("Bearer ", &token).ok_or("with a token that can't stand in a header")?);
+    let value = Issued::Bearer(sensitive("Bearer ", &token).ok_or("with a token that isn't valid in a header")?);
     let seconds = match &answer.expires_in {
         Some(Value::String(text)) => text.parse().ok(),
         Some(value) => value.as_f64(),

@@ -46,7 +46,7 @@ impl TokenFetcher {
         })?;
         let path = workload.required("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?;
         let token = read(path).await?;
-        let mut token = HeaderValue::from_str(&token).map_err(|_| format!("{path} can't stand in a header"))?;
+        let mut token = HeaderValue::from_str(&token).map_err(|_| format!("{path} isn't valid in a header"))?;
         token.set_sensitive(true);
         self.direct().exchange(owner, get(url, header::AUTHORIZATION, &token), None, key).await
     }
