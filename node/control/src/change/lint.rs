@@ -1,5 +1,6 @@
 //! Warnings about documents that are valid, but may not do what was meant.
 
+mod claims;
 mod headers;
 mod money;
 
@@ -40,6 +41,7 @@ pub fn warnings(object: &Object) -> Vec<String> {
             let of_headers = service.spec.as_ref().map(headers::warnings).unwrap_or_default();
             [reachable(object, service), expressions(service), of_headers, of_money].concat()
         }
+        Object::IdentityProvider(provider) => provider.spec.as_ref().map(claims::warnings).unwrap_or_default(),
         Object::Notifier(resource) if notifier::written_url(resource).is_some_and(|url| notifier::is_slack(&url)) => {
             let advice = "whoever reads this URL can post to the channel; put it into a Secret, and use `fromSecret`";
             vec![format!("spec.webhook.url: {advice}")]
