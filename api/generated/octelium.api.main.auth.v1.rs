@@ -1061,7 +1061,7 @@ pub mod authenticator {
         /// How it proves the factor.
         #[prost(enumeration = "status::Type", tag = "2")]
         pub r#type: i32,
-        /// What it is, in its maker's words. It may be empty.
+        /// What it is, as its manufacturer describes it. It may be empty.
         #[prost(string, tag = "3")]
         pub description: ::prost::alloc::string::String,
     }

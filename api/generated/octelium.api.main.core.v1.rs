@@ -2463,7 +2463,7 @@ pub mod service {
                             .into()
                     }
                 }
-                /// A step of a request's way through the gateway. Exactly one of its kinds is set.
+                /// A step in the processing of a request. Exactly one of its kinds is set.
                 #[derive(Clone, PartialEq, ::prost::Message)]
                 pub struct Plugin {
                     /// A plain name, unique in the list.
@@ -3543,7 +3543,7 @@ pub mod service {
                         /// Refuses callers that ask too often.
                         #[prost(message, tag = "8")]
                         RateLimit(RateLimit),
-                        /// Answers from memory what was answered before.
+                        /// Caches responses for exact repetitions of a request. Despite its name, it doesn't match similar prompts.
                         #[prost(message, tag = "9")]
                         Cache(Cache),
                         /// Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is
@@ -3983,7 +3983,7 @@ pub mod service {
                             .into()
                     }
                 }
-                /// A step of a request's way through the gateway. Exactly one of its kinds is set.
+                /// A step in the processing of a request. Exactly one of its kinds is set.
                 #[derive(Clone, PartialEq, ::prost::Message)]
                 pub struct Plugin {
                     /// A plain name, unique in the configuration. Required.
@@ -4777,7 +4777,7 @@ pub mod service {
                     )]
                     #[repr(i32)]
                     pub enum Platform {
-                        /// The protocol as its maker serves it.
+                        /// The protocol as its vendor serves it.
                         Unset = 0,
                         /// Google's Vertex AI.
                         Vertex = 1,
@@ -4817,7 +4817,7 @@ pub mod service {
                             .into()
                     }
                 }
-                /// A step of a request's way through the gateway. Exactly one of its kinds is set.
+                /// A step in the processing of a request. Exactly one of its kinds is set.
                 #[derive(Clone, PartialEq, ::prost::Message)]
                 pub struct Plugin {
                     /// A plain name, unique in the configuration. Required.
@@ -6264,7 +6264,7 @@ pub mod service {
                                 .into()
                         }
                     }
-                    /// Answers from memory what was answered before.
+                    /// Caches responses for exact repetitions of a request. Despite its name, it doesn't match similar prompts.
                     #[derive(Clone, PartialEq, ::prost::Message)]
                     pub struct SemanticCache {
                         /// The model that turns prompts into vectors.
@@ -6442,7 +6442,7 @@ pub mod service {
                         /// A budget in tokens or in money.
                         #[prost(message, tag = "17")]
                         TokenRateLimit(TokenRateLimit),
-                        /// Answers from memory what was answered before.
+                        /// Caches responses for exact repetitions of a request. Despite its name, it doesn't match similar prompts.
                         #[prost(message, tag = "18")]
                         SemanticCache(SemanticCache),
                         /// Chooses the model by what the prompt is about.
@@ -9134,7 +9134,7 @@ pub mod service {
                                 .into()
                         }
                     }
-                    /// A question that is asked again and again. Exactly one kind.
+                    /// A check that is repeated at intervals. Exactly one kind.
                     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                     pub struct Probe {
                         /// Seconds after the start until it is first asked.
@@ -10121,7 +10121,7 @@ pub mod service {
             /// The name of its configuration; for an external processor, `configuration/plugin`.
             #[prost(string, tag = "1")]
             pub name: ::prost::alloc::string::String,
-            /// How many replicas are wanted.
+            /// The desired number of replicas.
             #[prost(uint32, tag = "2")]
             pub replicas: u32,
             /// How many replicas are ready, those of an earlier `spec` included.
@@ -10630,7 +10630,7 @@ pub mod session {
         /// How a person has proven who they are. A refresh doesn't change it.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Proof {
-            /// The provider that vouched for them, if one did. The Session stops with it.
+            /// The provider that authenticated them, if one did. The Session stops with it.
             #[prost(message, optional, tag = "1")]
             pub identity_provider_ref: ::core::option::Option<
                 super::super::super::super::meta::v1::ObjectReference,
@@ -10641,16 +10641,16 @@ pub mod session {
             /// When they last reached it.
             #[prost(message, optional, tag = "3")]
             pub aal_at: ::core::option::Option<::prost_types::Timestamp>,
-            /// When they last proved anything. A provider that doesn't tell that sets neither time.
+            /// When they last proved anything. A provider that doesn't report that sets neither time.
             #[prost(message, optional, tag = "4")]
             pub at: ::core::option::Option<::prost_types::Timestamp>,
             /// Equal in all Sessions that rest on one log-in at the provider. They are rechecked and ended together.
             #[prost(string, tag = "5")]
             pub login_id: ::prost::alloc::string::String,
-            /// The provider's URL when it vouched. The Session stops if that changes.
+            /// The provider's URL at that log-in. The Session stops if that changes.
             #[prost(string, tag = "6")]
             pub issuer: ::prost::alloc::string::String,
-            /// When the provider last vouched for them, if it didn't tell when they had logged in there.
+            /// When the provider last confirmed their identity, if it didn't report when they had logged in there.
             #[prost(message, optional, tag = "7")]
             pub vouched_at: ::core::option::Option<::prost_types::Timestamp>,
         }
@@ -11231,7 +11231,7 @@ pub mod session {
                             /// It is a program.
                             #[prost(bool, tag = "4")]
                             pub is_software: bool,
-                            /// Its maker vouched for it.
+                            /// Its manufacturer has attested it.
                             #[prost(bool, tag = "5")]
                             pub is_attestation_verified: bool,
                             /// It holds the User's name too, so that none had to be typed.
@@ -12299,7 +12299,7 @@ pub mod device {
         /// SHA-256 of the operating system's id for it, as 64 hexadecimal digits.
         #[prost(string, tag = "5")]
         pub id: ::prost::alloc::string::String,
-        /// Its maker's number, 6 to 128 bytes.
+        /// Its serial number, 6 to 128 bytes.
         #[prost(string, tag = "6")]
         pub serial_number: ::prost::alloc::string::String,
         /// The cluster itself has shut it out.
@@ -15910,7 +15910,7 @@ pub mod access_log {
                             .into()
                     }
                 }
-                /// The gate that decided, in the order in which they are asked but for Policies and scopes.
+                /// The gate that decided, in the order in which they are checked, except for Policies and scopes.
                 #[derive(
                     Clone,
                     Copy,
@@ -16120,7 +16120,7 @@ impl ::prost::Name for ListIdentityProviderOptions {
         "/octelium.api.main.core.v1.ListIdentityProviderOptions".into()
     }
 }
-/// Somebody else who knows Users and vouches for them at the log-in.
+/// An external provider that authenticates Users.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityProvider {
     /// Always `core/v1`. The server sets it.
@@ -16141,7 +16141,7 @@ pub struct IdentityProvider {
 }
 /// Nested message and enum types in `IdentityProvider`.
 pub mod identity_provider {
-    /// Which provider it is, and what its word is worth.
+    /// Which provider it is, and how far it is trusted.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Spec {
         /// Not offered on the log-in page, and its log-ins and tokens are refused. Default: false.
@@ -17775,7 +17775,7 @@ pub mod cluster_config {
             /// How FIDO keys are registered.
             #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct Fido {
-                /// How much keys should say about their maker (WebAuthn §5.4.7).
+                /// How much keys should say about their manufacturer (WebAuthn §5.4.7).
                 #[prost(
                     enumeration = "fido::AttestationConveyancePreference",
                     tag = "1"
@@ -17784,7 +17784,7 @@ pub mod cluster_config {
             }
             /// Nested message and enum types in `FIDO`.
             pub mod fido {
-                /// How much keys should say about their maker (WebAuthn §5.4.7).
+                /// How much keys should say about their manufacturer (WebAuthn §5.4.7).
                 #[derive(
                     Clone,
                     Copy,
@@ -18564,7 +18564,8 @@ pub mod cluster_config {
             /// Whom to trust for the directory, and the client certificate for mutual TLS.
             #[prost(message, optional, tag = "7")]
             pub tls: ::core::option::Option<super::super::service::spec::config::Tls>,
-            /// The control API shows such a certificate to all clients, which must then trust that CA instead of `ca.pem`. Default: false.
+            /// Also uses an ACME certificate for the control API, with all clients. They must then trust the ACME CA instead
+            /// of `ca.pem`. Default: false.
             #[prost(bool, tag = "8")]
             pub include_api: bool,
         }
@@ -20706,7 +20707,7 @@ pub mod authenticator {
         /// Its registration is complete. If not, it is deleted after an hour.
         #[prost(bool, tag = "11")]
         pub is_registered: bool,
-        /// What it is, in its maker's words.
+        /// What it is, as its manufacturer describes it.
         #[prost(string, tag = "12")]
         pub description: ::prost::alloc::string::String,
         /// When it was last shown.
@@ -20775,7 +20776,7 @@ pub mod authenticator {
                 /// It can be copied to other Devices.
                 #[prost(bool, tag = "7")]
                 pub backup_eligible: bool,
-                /// Its maker vouched for it.
+                /// Its manufacturer has attested it.
                 #[prost(bool, tag = "8")]
                 pub is_attestation_verified: bool,
                 /// It is a program.
@@ -22088,7 +22089,7 @@ pub mod event {
         ToolChanged = 11,
         /// Somebody may administer by a rule that doesn't name the control API. Since level 14.
         AccidentalAdministrator = 12,
-        /// A token still works whose maker has left. Since level 14.
+        /// A token still works although its creator has left. Since level 14.
         KeyMakerLeft = 13,
         /// Two scheduled backups were missed, or a node can't upload its records. Since level 15.
         ArchiveFailing = 14,

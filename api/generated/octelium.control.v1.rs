@@ -360,7 +360,7 @@ pub mod offboarding {
         /// The names of up to 50 Sessions that it has begun.
         #[prost(string, repeated, tag = "5")]
         pub sessions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// Whether its maker is a deleted User of this name.
+        /// Whether its creator is a deleted User of this name.
         #[prost(bool, tag = "6")]
         pub is_maker_deleted: bool,
     }
@@ -586,7 +586,7 @@ pub struct Explanation {
     /// What gates and rules decide by the present state: ALLOWED, NEEDS_APPROVAL, DENIED, UNKNOWN, or REFUSED if it doesn't get to them.
     #[prost(enumeration = "explanation::Verdict", tag = "28")]
     pub present: i32,
-    /// The present rules in the order in which they are asked, up to the one that decides. At most 50.
+    /// The present rules in the order in which they are evaluated, up to the one that decides. At most 50.
     #[prost(message, repeated, tag = "29")]
     pub rules: ::prost::alloc::vec::Vec<ExplainedRule>,
     /// The parts of the request that aren't known, such as `headers` or `body`.
@@ -1664,7 +1664,7 @@ pub mod impact {
     )]
     #[repr(i32)]
     pub enum Effect {
-        /// It can't be told from the records.
+        /// The records aren't enough to decide it.
         Unknown = 0,
         /// They would be denied, and are now allowed, with or without approval.
         Denied = 1,
@@ -2770,7 +2770,7 @@ impl ::prost::Name for CheckIdentityProviderResponse {
 /// What a log-in would have led to.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrialResult {
-    /// A JSON object; empty if the provider vouched for nobody.
+    /// A JSON object; empty if the provider authenticated nobody.
     #[prost(string, tag = "1")]
     pub claims: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -3801,7 +3801,7 @@ pub struct Node {
     /// How long ago it last answered the leader; absent: not since this one leads.
     #[prost(uint64, optional, tag = "7")]
     pub silent_milliseconds: ::core::option::Option<u64>,
-    /// It answers this node now. What follows is in its own words, and empty otherwise.
+    /// It answers this node now. It reports the following fields itself, and they are empty otherwise.
     #[prost(bool, tag = "8")]
     pub is_reachable: bool,
     /// The version of `octelium-node` that it runs.
@@ -3825,7 +3825,7 @@ pub struct Node {
     /// Why it doesn't answer this node.
     #[prost(string, tag = "15")]
     pub unreachable_reason: ::prost::alloc::string::String,
-    /// How far its clock is ahead of the cluster's time; negative: behind. Absent if it doesn't tell its time.
+    /// How far its clock is ahead of cluster time; negative: behind. Absent if it doesn't report its time.
     #[prost(sint64, optional, tag = "16")]
     pub clock_skew_milliseconds: ::core::option::Option<i64>,
     /// Its disk is full, so it takes no changes.
@@ -3967,7 +3967,7 @@ pub struct PrepareRotationRequest {
     /// At least one.
     #[prost(enumeration = "rotation::Key", repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<i32>,
-    /// Also ends all that the old keys vouch for. It needs all keys.
+    /// Also revokes everything that relies on the old keys. It needs all keys.
     #[prost(bool, tag = "2")]
     pub is_compromised: bool,
     /// How long callers that trust the old callers' CA keep working. Default: 90 days; with `isCompromised` 0, and no other value.
@@ -4042,7 +4042,7 @@ pub struct Rotation {
     /// The keys that it replaces.
     #[prost(enumeration = "rotation::Key", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<i32>,
-    /// Whether it also revokes all Sessions and tokens that the old keys vouch for.
+    /// Whether it also revokes all Sessions and tokens that rely on the old keys.
     #[prost(bool, tag = "3")]
     pub is_compromised: bool,
     /// The step that it has reached.
@@ -4367,7 +4367,7 @@ pub struct RateLimit {
     /// Of the limit: admitted within the last window.
     #[prost(uint64, tag = "7")]
     pub used: u64,
-    /// Of the limit: held by nodes, for admissions to come or not yet told.
+    /// Of the limit: held by nodes, for future requests or for those not yet reported.
     #[prost(uint64, tag = "8")]
     pub held: u64,
     /// When some of it comes back by time alone; absent if nothing is used.
@@ -5288,7 +5288,7 @@ pub struct GetTrafficRequest {
     /// A fixed end. Nodes up to 0.4.0 ignore all but the first two fields, and answer without `until`.
     #[prost(message, optional, tag = "4")]
     pub until: ::core::option::Option<::prost_types::Timestamp>,
-    /// An end so long before now.
+    /// Ends the period this long before now.
     #[prost(uint32, tag = "5")]
     pub until_seconds: u32,
     /// 5, 60, 900, 3 600, 86 400 or 604 800, for at most 170 steps. 0: 5 seconds for up to 5 minutes, a minute for an hour, 15 minutes for a
@@ -5822,7 +5822,7 @@ pub struct AccessLogFilter {
     /// Only requests that ended within so long before now, by their node's clock.
     #[prost(uint64, tag = "5")]
     pub since_milliseconds: u64,
-    /// Only requests for which something with `isShadow` would have made a difference, or can't tell.
+    /// Only requests that something with `isShadow` would have changed, or couldn't evaluate.
     #[prost(bool, tag = "10")]
     pub shadow: bool,
     /// Only the records with this ID: the gateway's, or the one that an upstream or a trusted proxy gave the request.
@@ -5912,7 +5912,7 @@ impl ::prost::Name for AccessLogFilter {
 pub struct ReadAccessLogRequest {
     #[prost(message, optional, tag = "1")]
     pub filter: ::core::option::Option<AccessLogFilter>,
-    /// Where to go on: the last `next` of each `ring`, at most 1 000. Other rings are read from their oldest record.
+    /// Where to continue: the last `next` of each `ring`, at most 1 000. Other nodes are read from their oldest record.
     #[prost(btree_map = "fixed64, uint64", tag = "2")]
     pub positions: ::prost::alloc::collections::BTreeMap<u64, u64>,
     /// Reads backwards instead: the newest so many records of each node, at most 1 000. `positions` don't apply.
@@ -5924,8 +5924,8 @@ pub struct ReadAccessLogRequest {
     /// With `newest`: only requests that ended before this time.
     #[prost(message, optional, tag = "5")]
     pub before: ::core::option::Option<::prost_types::Timestamp>,
-    /// Searches the records on the nodes' disks too, and returns at most so many in `records`. At most 1 000. Without it, only the rings
-    /// of recent records are read.
+    /// Searches the records on the nodes' disks too, and returns at most this many in `records`. At most 1 000. Without it, only the
+    /// recent records in memory are read.
     #[prost(uint32, tag = "6")]
     pub limit: u32,
     /// With `limit`: the last response's `cursor`, to go on with older records. Any node takes it.
@@ -5975,7 +5975,7 @@ impl ::prost::Name for ReadAccessLogResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessLogPage {
-    /// Identifies a node's ring of records. A restart makes a new one.
+    /// Identifies the recent records in one node's memory. It changes when the node restarts.
     #[prost(fixed64, tag = "1")]
     pub ring: u64,
     /// The records as JSON.
@@ -5984,7 +5984,7 @@ pub struct AccessLogPage {
     /// The position after this page. Send it in `positions` to continue.
     #[prost(uint64, tag = "3")]
     pub next: u64,
-    /// The position after the ring's newest record. There is more to read while `next` is lower.
+    /// The position after the node's newest record. There is more to read while `next` is lower.
     #[prost(uint64, tag = "4")]
     pub end: u64,
     /// Records were left out: they were overwritten before they were read, or are too large.
