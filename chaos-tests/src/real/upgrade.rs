@@ -55,7 +55,7 @@ pub async fn run(
         tokio::select! {
             made = faults.until(nodes, until) => made?,
             // The first `node` nodes are upgraded.
-            () = keep_trying(features, &all, node, old), if node > 0 && !all.is_empty() => {}
+            () = keep_trying(features, &all, node, old), if node > 0 => {}
         }
         faults.make(nodes, Fault::Upgrade, node).await?;
         // Nothing is wrong now, so each answer must be the one that is due. The history says if it isn't.
@@ -71,7 +71,7 @@ pub async fn run(
     Ok(())
 }
 
-/// What the release `from` lacks. `after-0.3.0.yaml` has a feature of each level.
+/// What the release `from` lacks. `after-0.3.0.yaml` and `after-0.4.0.yaml` have a feature of each level.
 fn all(features: &Features, from: Release) -> Vec<Feature> {
     let later = (jiff::Timestamp::now() + Duration::from_hours(48)).to_string();
     // Each document's first line names it.
@@ -88,6 +88,7 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
     if from != Release::V0_4 {
         all.extend(include_str!("upgrade/after-0.3.0.yaml").split("---\n").map(feature));
     }
+    all.extend(include_str!("upgrade/after-0.4.0.yaml").split("---\n").map(feature));
     all
 }
 
