@@ -117,6 +117,7 @@ mod quickstart_ai;
 mod regions;
 mod replay {
     mod people_and_models;
+    mod records_and_tasks;
     mod spending_and_agents;
     mod support;
     mod teams;
