@@ -11,7 +11,7 @@ mod tasks;
 use std::{collections::BTreeMap, env, ops::Range, thread};
 
 use self::{model::Model, properties::Expectations, site::Site, tasks::Task};
-use crate::support::api::Api;
+use crate::support::{api::Api, calendar::wait_for_day};
 
 const DEFAULT_SEEDS: Range<usize> = 0..48;
 const STEPS: usize = 6;
@@ -137,6 +137,8 @@ async fn no_right_outgrows_or_outlives_its_grant() {
     for seeds in seeds.chunks(SEEDS_PER_NODE) {
         let mut site = Site::start().await;
         for &seed in seeds {
+            // A history's Budgets are monthly, and all histories together take longer than one test may.
+            tokio::time::sleep(wait_for_day()).await;
             History::new(seed, &mut site, &mut cases).run().await;
         }
         site.stop().await;
