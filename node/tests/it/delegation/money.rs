@@ -12,7 +12,10 @@ use octelium_consensus::{Options, Replica};
 use serde_json::{Value, json};
 
 use crate::{
-    fixtures::llm::{assert_error_event, counters},
+    fixtures::{
+        containers::eventually,
+        llm::{assert_error_event, counters},
+    },
     support::{
         api::by_name,
         batches::{Account, calls::create_inline},
@@ -71,10 +74,11 @@ async fn has_spent(gateway: &Gateway, task: &Task, dollars: &str) {
 async fn exhaust(gateway: &Gateway, ask: Ask) -> (usize, Exchange) {
     let mut passed = 0;
     for _ in 0..40 {
-        let response = gateway.ask(&ask).await;
+        // Each of these refusals may come at once, as during an election, or after a wait of seconds.
+        let is_decided = |response: &Exchange| !matches!(response.short().1, "BUDGET_HELD" | "RATE_LIMIT_UNAVAILABLE");
+        let response = eventually("a decision", async || Some(gateway.ask(&ask).await).filter(is_decided)).await;
         match response.short() {
             (200, _) => passed += 1,
-            (_, "BUDGET_HELD" | "RATE_LIMIT_UNAVAILABLE") => {}
             (429, "BUDGET_EXCEEDED") => return (passed, response),
             _ => panic!("{}", response.text()),
         }
