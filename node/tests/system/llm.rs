@@ -21,8 +21,8 @@ use crate::support::{
     tool,
 };
 
-/// The SDKs take long to import.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// It only ends a script that hangs. On a busy machine, importing the SDKs and making hundreds of calls takes minutes.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Runs test classes of `sdks.py`. `setup` has each SDK's `url` and `key`.
 async fn run(python: &Path, setup: &Value, classes: &[&str]) {

@@ -98,9 +98,12 @@ async fn traffic_goes_on_without_the_api_server_and_500_changes_follow_when_it_i
     let count = async |labels: &str| {
         stage.release.kubectl(&["get", "deployments", "--no-headers", "-l", labels]).await.lines().count()
     };
-    for (labels, expected) in [("octelium.com/svc=api-300", 1), ("octelium.com/svc=api-99", 1), ("", 501)] {
-        eventually("Deployments", async || (count(labels).await == expected).then_some(())).await;
+    // In the order of their names, so that each wait covers only a few of them.
+    for number in [0, 150, 200, 250, 300, 350, 400, 450, 99] {
+        let labels = format!("octelium.com/svc=api-{number}");
+        eventually(&labels, async || (count(&labels).await == 1).then_some(())).await;
     }
+    eventually("all Deployments", async || (count("").await == 501).then_some(())).await;
     stage.shows("api-499", "0/1 ready$").await;
     let calls = stage.release.calls();
     let writes = calls.iter().filter(|call| call.starts_with("patch")).count();
