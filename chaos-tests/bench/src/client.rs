@@ -27,10 +27,15 @@ pub struct Target {
 
 impl Target {
     pub async fn connect(&self) -> Result<Connection> {
+        self.connect_to(SERVER_NAME).await
+    }
+
+    /// The same with another name for TLS.
+    pub async fn connect_to(&self, name: &str) -> Result<Connection> {
         let tcp = TcpStream::connect(self.address).await?;
         tcp.set_nodelay(true)?;
         let stream: Box<dyn Stream> = match &self.tls {
-            Some(tls) => Box::new(tls.connect(SERVER_NAME.try_into()?, tcp).await?),
+            Some(tls) => Box::new(tls.connect(name.to_owned().try_into()?, tcp).await?),
             None => Box::new(tcp),
         };
         Ok(Connection { stream, received: Vec::with_capacity(4096) })

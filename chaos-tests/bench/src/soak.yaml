@@ -67,7 +67,7 @@ spec:
         guardrail: {leg: RESPONSE, patterns: [{regex: piece07, action: REDACT}]}
       - name: user-minute
         condition: {matchAny: true}
-        tokenRateLimit: {limit: 10000000, window: 1m, key: {perUser: true}}
+        tokenRateLimit: {limit: 10000000, window: 1m, estimate: BOUND, key: {perUser: true}}
   dynamicConfig:
     configs:
     - {name: provider, upstream: {url: "http://MODELS"}, llm: {auth: {bearer: {fromSecret: provider-key}}}}
@@ -83,3 +83,116 @@ spec:
     configs:
     - {name: few, upstream: {url: "http://TOOLS/few/mcp"}, mcp: {auth: {bearer: {fromSecret: server-key}}}}
     - {name: old, upstream: {url: "http://TOOLS/old/mcp"}, mcp: {auth: {bearer: {fromSecret: server-key}}}}
+---
+# A short form with the plugins that keep something for each request.
+kind: Service
+metadata: {name: catalog}
+spec:
+  upstream: http://UPSTREAM
+  allow: {groups: [dev]}
+  config:
+    upstream: {healthCheck: {path: /health, interval: 1s}, mirrors: [{config: next, percent: 50}]}
+    http:
+      pluginOrder: AS_WRITTEN
+      plugins:
+      - {name: per-user, condition: {matchAny: true}, rateLimit: {limit: 100000, window: 1m, key: {perUser: true}}}
+      - {name: twice, condition: {matchAny: true}, rateLimit: {limit: 2, window: 1m, mode: LOCAL, key: {eval: ctx.request.http.uri}}}
+      - name: sign
+        condition: {matchAny: true}
+        lua:
+          inline: |
+            function onResponse(ctx)
+              octelium.req.setResponseHeader("X-For", ctx.user.metadata.name)
+            end
+      - {name: pages, condition: {matchAny: true}, cache: {ttl: 1h}}
+  dynamicConfig:
+    configs: [{name: next, upstream: {url: "http://UPSTREAM"}}]
+---
+kind: Config
+metadata: {name: shop}
+spec: {}
+data:
+  value: |
+    openapi: 3.1.0
+    info: {title: Shop, version: "1"}
+    paths:
+      /reviews:
+        get: {operationId: listReviews, responses: {200: {description: Reviews}}}
+      /issues:
+        post:
+          operationId: createIssue
+          requestBody:
+            required: true
+            content:
+              application/json:
+                schema: {type: object, required: [title], properties: {owner: {type: string}, title: {type: string}, body: {type: string}}}
+          responses: {200: {description: Created}}
+---
+kind: Service
+metadata: {name: shop}
+spec:
+  upstream: http://UPSTREAM
+  allow: {groups: [dev]}
+  config: {http: {openapi: {fromConfig: shop}}}
+  authorization:
+    inlinePolicies:
+    - spec:
+        rules:
+        - {effect: ALLOW, mark: untrusted, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.http.path == "/reviews"'}}
+        - effect: ALLOW
+          approval: {group: approvers, expiresIn: 1m}
+          condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.http.method == "POST" && "untrusted" in ctx.session.status.marks'}
+---
+kind: Service
+metadata: {name: shop-tools}
+spec: {mode: MCP, isPublic: true, allow: {groups: [dev]}, config: {mcp: {endpoint: /mcp, servers: [{service: shop}]}}}
+---
+kind: Group
+metadata: {name: approvers}
+spec: {}
+---
+kind: User
+metadata: {name: approver}
+spec: {type: HUMAN, groups: [approvers]}
+---
+# It writes conversations and content to disk, and its callers wait for slots.
+kind: Service
+metadata: {name: keeping}
+spec:
+  mode: LLM
+  isPublic: true
+  allow: {groups: [dev]}
+  config:
+    llm:
+      recordContent: true
+      keepContent: 1d
+      models:
+      - {name: translated, targets: [{config: anthropic, model: small, maxConcurrent: 2, price: {input: "1", output: "2"}}]}
+      providers:
+      - {type: ANTHROPIC, url: "http://MODELS", fromSecret: provider-key}
+---
+kind: Namespace
+metadata: {name: payments}
+spec: {team: {owners: {users: [program.payments]}, allowAnonymous: true, sharedServices: [{name: keeping}]}}
+---
+kind: User
+metadata: {name: program.payments}
+spec: {type: WORKLOAD}
+---
+kind: Budget
+metadata: {name: payments}
+spec: {for: {team: payments}, every: MONTH, total: "1000", perUser: "1000", isCeiling: true}
+---
+kind: Notifier
+metadata: {name: alerts}
+spec: {webhook: {url: "http://UPSTREAM/alerts"}}
+---
+kind: Secret
+metadata: {name: backup}
+spec: {}
+data: {value: passphrase-of-the-backups}
+---
+# The interval isn't that of the samples, so that few of them meet a backup.
+kind: ClusterConfig
+metadata: {name: default}
+spec: {archive: {url: "file://ARCHIVE", backups: {every: 170s, keep: 3, passphrase: {fromSecret: backup}}}}

@@ -5,7 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tokio::{net::TcpStream, task::spawn_local, time::sleep};
 
-use super::caller::{Caller, Callers};
+use super::{
+    caller::{Caller, Callers},
+    request,
+};
 use crate::{
     gateways::DOMAIN,
     upstream::{BODY_BYTES, WEBSOCKET_KEY},
@@ -25,6 +28,9 @@ pub fn start(callers: &mut Callers) {
     callers.add("HTTP/1.1: a failing upstream", 100, failing);
     callers.add("HTTP/2: 200 requests on a connection", 100, http2);
     callers.add("WebSocket: 10 messages", 200, websocket);
+    callers.add("TLS: 10 requests on a connection", 500, secure);
+    callers.add("plugins: the cache, Lua and rate limits", 200, cached);
+    callers.add("OpenAPI: a valid and an invalid request", 500, validated);
 }
 
 async fn keep_alive(caller: &mut Caller) -> Result<()> {
@@ -97,6 +103,33 @@ async fn websocket(caller: &mut Caller) -> Result<()> {
     connection.exchange(&request).await?.expect(101, "")?;
     for _ in 0..10 {
         connection.echo(&[b'f'; 64]).await?;
+    }
+    Ok(())
+}
+
+async fn secure(caller: &mut Caller) -> Result<()> {
+    let mut connection = caller.soak.secure.connect_to(&format!("guarded.{DOMAIN}")).await?;
+    for _ in 0..10 {
+        caller.soak.owe(1);
+        connection.exchange(&caller.soak.get("guarded", "")).await?.expect(200, FILLER)?;
+    }
+    Ok(())
+}
+
+/// Each round has a new URL, and so a new entry in the cache and a new counter.
+async fn cached(caller: &mut Caller) -> Result<()> {
+    let request = caller.soak.get("catalog", "").replace("/api/users", &format!("/cacheable/{}", caller.round));
+    for outcome in ["stored", "hit"] {
+        let response = caller.expect(&request, 200, FILLER).await?;
+        let has = |name, part| response.headers(name).any(|value| value.contains(part));
+        ensure!(has("cache-status", outcome) && has("x-for", "caller"), "expected `{outcome}`, but got {response}");
+    }
+    caller.expect(&request, 429, "").await.map(drop)
+}
+
+async fn validated(caller: &mut Caller) -> Result<()> {
+    for (body, status, text) in [(r#"{"title": "Late"}"#, 200, "Late"), (r#"{"title": 7}"#, 400, "BODY_MISMATCH")] {
+        caller.expect(&request("shop", "/issues", &caller.soak.key, body), status, text).await?;
     }
     Ok(())
 }

@@ -1,16 +1,15 @@
-//! What a node holds, and whether its memory is flat.
+//! What a node holds, and whether its memory and open files are flat.
 
-use std::{fmt, fs, time::Duration};
+use std::{fmt, fs};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 
 use crate::{gateways::Node, statistics::median};
 
-/// Within half of this, the ring of records, the history and a person's Sessions have reached their bounds.
-const JUDGED_FROM: Duration = Duration::from_secs(40 * 60);
-/// Room for the allocator, and for bounded stores that take longer to fill: the IDs of changes, spent states of log-ins,
-/// and ended MCP sessions.
+/// Room for the allocator, and for bounded stores that take longer to fill: spent states of log-ins, and ended MCP sessions.
 const GROWTH_MIB_MAX: f64 = 8.0;
+/// Connections come and go, so medians differ by a few.
+const GROWTH_FILES_MAX: f64 = 8.0;
 
 /// What the node holds at one moment.
 #[derive(Clone, Copy)]
@@ -38,19 +37,15 @@ impl fmt::Display for Sample {
     }
 }
 
-/// Compares the median of anonymous memory in the last sixth of the run with that in the last sixth of its first half.
-pub fn judge(samples: &[Sample], length: Duration) -> Result<()> {
-    let anonymous: Vec<_> = samples.iter().map(|sample| sample.anonymous_mib).collect();
-    let sixths: Vec<_> = anonymous.chunks(anonymous.len() / 6).map(median).collect();
-    let growth = sixths[5] - sixths[2];
-    println!("Anonymous MiB, as the median of each sixth: {sixths:.1?}. From the third to the last: {growth:+.1}.");
-    if length < JUDGED_FROM {
-        println!(
-            "Memory isn't judged: in a run of less than {} minutes, stores still fill.",
-            JUDGED_FROM.as_secs() / 60
-        );
-        return Ok(());
-    }
-    ensure!(growth <= GROWTH_MIB_MAX, "memory grew by {growth:.1} MiB in the second half");
-    Ok(())
+/// Compares medians in the last sixth of the run with those in the last sixth of its first half. Only a long run has faults.
+pub fn judge(samples: &[Sample], is_long: bool) -> Vec<String> {
+    let fault = |what: &str, figure: fn(&Sample) -> f64, growth_max: f64| {
+        let figures: Vec<_> = samples.iter().map(figure).collect();
+        let sixths: Vec<_> = figures.chunks(figures.len() / 6).map(median).collect();
+        let growth = sixths[5] - sixths[2];
+        println!("The median of {what} in each sixth: {sixths:.1?}. From the third to the last: {growth:+.1}.");
+        (is_long && growth > growth_max).then(|| format!("{what} grew by {growth:.1} in the second half"))
+    };
+    let memory = fault("anonymous MiB", |sample| sample.anonymous_mib, GROWTH_MIB_MAX);
+    memory.into_iter().chain(fault("open files", |sample| sample.files as f64, GROWTH_FILES_MAX)).collect()
 }

@@ -1,14 +1,11 @@
 //! Callers of models. Each request has an API key and is charged to a strict budget.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::caller::{Caller, Callers};
-use crate::{
-    client::post,
-    gateways::DOMAIN,
-    llm::chat::{self, Chat, Pace},
-};
+use crate::llm::chat::{self, Chat, Pace};
 
 pub fn start(callers: &mut Callers) {
     callers.add("models: whole", 100, async |caller| ask(caller, "fast", Pace::Whole).await);
@@ -17,6 +14,9 @@ pub fn start(callers: &mut Callers) {
     callers.add("models: aborted", 300, abort);
     callers.add("models: refused by a budget", 500, overspend);
     callers.add("models: a guard denies, then redacts", 300, guarded);
+    for _ in 0..3 {
+        callers.add("models: a team's stored conversation", 3000, async |caller| converse(caller).await.map(drop));
+    }
 }
 
 fn in_turn(caller: &Caller) -> Pace {
@@ -24,8 +24,7 @@ fn in_turn(caller: &Caller) -> Pace {
 }
 
 fn request(caller: &Caller, service: &str, body: &str) -> String {
-    let headers = format!("Authorization: Bearer {}\r\nContent-Type: application/json", caller.soak.key);
-    post(&format!("{service}.{DOMAIN}"), chat::PATH, &headers, body)
+    super::request(service, chat::PATH, &caller.soak.key, body)
 }
 
 async fn ask(caller: &mut Caller, model: &str, pace: Pace) -> Result<()> {
@@ -63,4 +62,22 @@ async fn guarded(caller: &mut Caller) -> Result<()> {
     let response = caller.expect(&request(caller, "careful", &body), 200, "[REDACTED]").await?;
     ensure!(!response.body.contains("piece07") && response.body.contains("piece19"), "the guard left {response}");
     Ok(())
+}
+
+/// Three turns of Responses, which the node stores for a translated model. Returns the ID of the last request.
+pub async fn converse(caller: &mut Caller) -> Result<String> {
+    let mut body = json!({ "model": "translated", "max_output_tokens": 256 });
+    let mut id = String::new();
+    for turn in 0..3 {
+        // The provider refuses a prompt without a pace, so later turns pass only with their history.
+        let pace = if turn == 0 { Pace::Whole.word() } else { "" };
+        // A message that repeats would be stored only once.
+        body["input"] =
+            format!("{pace} {}", format!("A customer wrote, {}. ", caller.soak.requests.get()).repeat(40)).into();
+        let request = super::request("keeping", chat::RESPONSES_PATH, &caller.soak.team_key, &body.to_string());
+        let response = caller.expect(&request, 200, "piece19").await?;
+        body["previous_response_id"] = serde_json::from_str::<Value>(&response.body)?["id"].take();
+        id = response.headers("x-octelium-request-id").next().context("no request ID")?.to_owned();
+    }
+    Ok(id)
 }

@@ -12,6 +12,7 @@ use crate::{
 pub fn start(callers: &mut Callers) {
     callers.add("tools: a client of 2026-07-28", 300, modern);
     callers.add("tools: a session of 2025-11-25", 500, legacy);
+    callers.add("tools: from an API", 500, from_api);
 }
 
 fn client(caller: &Caller, is_modern: bool) -> Client {
@@ -21,6 +22,13 @@ fn client(caller: &Caller, is_modern: bool) -> Client {
 
 async fn modern(caller: &mut Caller) -> Result<()> {
     work(caller, &client(caller, true)).await
+}
+
+async fn from_api(caller: &mut Caller) -> Result<()> {
+    let client = Client { host: format!("shop-tools.{DOMAIN}"), ..client(caller, true) };
+    // The request to the API's Service has a record too.
+    caller.soak.owe(1);
+    caller.expect(&client.call("shop_createIssue"), 200, "The order is late").await.map(drop)
 }
 
 /// Every fourth session is abandoned, as agents do.

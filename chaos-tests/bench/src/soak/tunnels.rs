@@ -14,8 +14,8 @@ use crate::{client::Target, gateways::free};
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub fn start(callers: &mut Callers) {
-    callers.add("tunnels: over WireGuard", 2000, async |caller| stay(caller, 0).await);
-    callers.add("tunnels: over TLS", 2000, async |caller| stay(caller, 1).await);
+    callers.add("tunnels: over WireGuard", 10_000, async |caller| stay(caller, 0).await);
+    callers.add("tunnels: over TLS", 10_000, async |caller| stay(caller, 1).await);
 }
 
 async fn stay(caller: &mut Caller, transport: usize) -> Result<()> {

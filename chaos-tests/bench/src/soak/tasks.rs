@@ -1,0 +1,50 @@
+//! An agent's tasks. Each calls a model, gets a mark, and then needs a person's approval.
+
+use anyhow::{Context, Result};
+use serde_json::json;
+
+use super::{
+    Soak,
+    caller::{Caller, Callers},
+    control::{AUTH, CONTROL, USER, text},
+    request,
+};
+use crate::{
+    gateways::DOMAIN,
+    llm::chat::{self, Chat, Pace},
+};
+
+pub fn start(callers: &mut Callers) {
+    // This fills the history's 1,000 decisions about approvals within half an hour.
+    callers.add("tasks: a call, a mark and an approval", 1000, work);
+}
+
+/// Returns the access token of the person who approves.
+pub async fn log_in_approver(soak: &Soak) -> Result<String> {
+    let credential = soak.node.ctl(&["create", "credential", "approver", "--user", "approver", "-o", "json"])?;
+    let token = text(&serde_json::from_str(&credential)?, "/authenticationToken/authenticationToken")?;
+    let request = json!({ "authenticationToken": token });
+    text(&soak.call(None, [AUTH, "AuthenticateWithAuthenticationToken"], &request).await?, "/accessToken")
+}
+
+async fn work(caller: &mut Caller) -> Result<()> {
+    let soak = caller.soak.clone();
+    let limits = json!({ "services": ["keeping", "shop"], "budget": "1", "durationSeconds": 45 });
+    let started = soak.call(Some(&soak.key), [CONTROL, "CreateTask"], &limits).await?;
+    let (token, task) = (text(&started, "/accessToken")?, json!({ "task": text(&started, "/task/id")? }));
+    let chat = request("keeping", chat::PATH, &token, &Chat::small(Pace::Whole).body("translated"));
+    caller.expect(&chat, 200, "piece19").await?;
+    let read = format!("GET /reviews HTTP/1.1\r\nHost: shop.{DOMAIN}\r\nAuthorization: Bearer {token}\r\n\r\n");
+    caller.expect(&read, 200, "").await?;
+    let write = request("shop", "/issues", &token, r#"{"title": "Late"}"#);
+    let asked = caller.expect(&write, 403, "must approve").await?;
+    // Every eighth task expires, with its approval undecided.
+    if caller.round.is_multiple_of(8) {
+        return Ok(());
+    }
+    let id = asked.headers("x-octelium-approval").find_map(|link| link.rsplit('/').next()).context("no link")?;
+    soak.call(Some(&soak.approver), [USER, "DecideApproval"], &json!({ "id": id, "decision": "APPROVE" })).await?;
+    caller.expect(&write, 200, "Late").await?;
+    soak.call(Some(&soak.key), [CONTROL, "EndTask"], &task).await?;
+    caller.expect(&read, 401, "").await.map(drop)
+}
