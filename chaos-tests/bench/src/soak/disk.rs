@@ -7,6 +7,8 @@ use std::{
 };
 
 const MIB: u64 = 1 << 20;
+/// A store deletes its oldest files after it has written new ones, and doesn't count its key.
+const SLACK_BYTES: u64 = 64 << 10;
 /// As `soak.yaml` says.
 const BACKUPS_KEPT: usize = 3;
 
@@ -79,7 +81,7 @@ impl Disk {
             let name = if name.is_empty() { "other files" } else { name };
             let [first, second] = self.peaks.map(|peaks| peaks[part]);
             let (bytes_max, is_judged) = match bound {
-                Bound::Limit(_, bytes) => (bytes, true),
+                Bound::Limit(_, bytes) => (bytes + SLACK_BYTES, true),
                 Bound::Growth(bytes) => (first + bytes, is_long),
             };
             println!("| {name} | {} | {} | {} |", first >> 10, second >> 10, bytes_max >> 10);
