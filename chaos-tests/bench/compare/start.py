@@ -201,7 +201,7 @@ def main():
     more = ["--connections-max", "40000", "--connections-per-address-max", "40000", "--idle-timeout", "600s"]
     if certificate:
         more += ["--tls-certificate", certificate[0], "--tls-key", certificate[1]]
-    log = os.environ.get("ACCESS_LOG", "off")
+    log = "stdout" if scenario == "defaults" else os.environ.get("ACCESS_LOG", "off")
     # For example valgrind.
     wrapper = os.environ.get("WRAPPER", "").split()
     run = [*wrapper, *command(data, port, tls_port, "--access-log", log, *more)]

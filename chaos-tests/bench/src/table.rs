@@ -5,7 +5,7 @@ mod contender;
 pub mod floor;
 mod h2load;
 pub mod keys;
-mod measure;
+pub mod measure;
 mod peers;
 pub mod report;
 mod rows;

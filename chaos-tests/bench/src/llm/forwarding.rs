@@ -13,7 +13,10 @@ use super::{
     streams::{self, Protocol},
     tls::Tls,
 };
-use crate::load::{Expected, Pattern};
+use crate::{
+    load::{Expected, Pattern},
+    table::measure::UNTIL_IDLE,
+};
 
 /// A turn takes 3 s, so twelve are under way, and each finds its connection free.
 const TURNS_PER_SECOND: u32 = 4;
@@ -48,6 +51,7 @@ impl Run<'_> {
     pub(super) async fn forwarding(&mut self) -> Result<()> {
         let tls = Tls::start()?;
         let all = start(&tls, &[Program::Llm, Program::Plain, Program::Nginx]).await?;
+        sleep(UNTIL_IDLE).await;
         // First, while the allocator has no such memory to reuse.
         let (mut idle, mut open) = (Vec::new(), Vec::new());
         for one in &all {

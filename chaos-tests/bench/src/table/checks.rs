@@ -1,7 +1,12 @@
 //! Shows that a gateway really does the work of a row, before it gets a figure.
 
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
 use anyhow::{Context, Result, bail, ensure};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     contender::Contender,
@@ -26,6 +31,14 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
     match row.scenario {
         // The load itself checks the upgrade, the echo and the gRPC messages.
         "ws" | "grpc" => {}
+        "defaults" => {
+            expect(&get("/logged", ""), &[OK, "x-upstream: bench"]).await?;
+            let (log, until) = (contender.directory.path().join("output.log"), Instant::now() + PATIENCE);
+            while !fs::read_to_string(&log)?.contains("/logged") {
+                ensure!(Instant::now() < until, "the request isn't in the access log");
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
         "hosts" | "paths" => {
             for index in [0, MANY / 2, MANY - 1] {
                 expect(&requests[index], &[OK, "x-upstream: bench", &format!("x-route: r{index}\r\n")]).await?;

@@ -10,6 +10,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     client::SERVER_NAME,
+    gateways::DOMAIN,
     login::oidc::{jwks, sign},
 };
 
@@ -28,7 +29,7 @@ pub struct Tokens {
 
 /// Writes an ECDSA P-256 certificate to `tls.pem` and its key to `tls.pem.key`. Returns a client that trusts it.
 pub fn certificate(directory: &Path) -> Result<TlsConnector> {
-    let made = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned(), "127.0.0.1".to_owned()])?;
+    let made = rcgen::generate_simple_self_signed([SERVER_NAME, DOMAIN, "127.0.0.1"].map(str::to_owned))?;
     fs::write(directory.join("tls.pem"), made.cert.pem())?;
     fs::write(directory.join("tls.pem.key"), made.signing_key.serialize_pem())?;
     let mut roots = RootCertStore::empty();

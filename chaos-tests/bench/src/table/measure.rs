@@ -25,7 +25,7 @@ const WARM_UP: Duration = Duration::from_millis(100);
 /// A window for latency is so many times longer, so that several requests lie above the percentile.
 pub const LATENCY_FACTOR: u32 = 3;
 /// The node's spare threads end after 10 s.
-const UNTIL_IDLE: Duration = Duration::from_secs(12);
+pub const UNTIL_IDLE: Duration = Duration::from_secs(12);
 
 /// The node's figures and the other gateway's, with one entry for each round.
 #[derive(Default)]

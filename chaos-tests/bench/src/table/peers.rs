@@ -64,6 +64,7 @@ fn fill(template: &str, values: &[(&str, impl AsRef<str>)]) -> String {
 
 fn nginx(program: &Path, scenario: &str) -> String {
     let (http, location) = match scenario {
+        "defaults" => ("", "access_log %DIRECTORY%/output.log;"),
         "hdr" => (
             "",
             "proxy_set_header x-req-a alpha; proxy_set_header x-req-b beta; proxy_set_header x-req-c gamma;

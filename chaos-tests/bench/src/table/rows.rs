@@ -50,6 +50,7 @@ const fn plain(name: &'static str, peer: Peer, title: &'static str) -> Row {
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[
+    row("defaults", Nginx, "HTTP/1.1 with the default access log, and the node's records"),
     plain("h1", Nginx, "HTTP/1.1"),
     plain("floor", Floor, "HTTP/1.1, beside a forwarder that only copies"),
     Row { connections: 32, kind: Kind::Http1(Reconnect), ..plain("close", HaProxy, "A new connection for each request") },
