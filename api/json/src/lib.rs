@@ -150,9 +150,9 @@ impl<'a> Json<'a> {
     /// A whole number that isn't negative. `100.0` is one, as some languages write it so.
     #[inline]
     pub fn count(self) -> Option<u64> {
-        // Most are indexes in a stream's events.
-        if let [digit @ b'0'..=b'9'] = self.0 {
-            return Some((digit - b'0').into());
+        // Most are indexes and counts of tokens, which need no parser of floats.
+        if (1..=f64::DIGITS as usize).contains(&self.0.len()) && self.0.iter().all(u8::is_ascii_digit) {
+            return Some(self.0.iter().fold(0, |count, digit| count * 10 + u64::from(digit - b'0')));
         }
         self.number().filter(|number| *number >= 0.0 && number.fract() == 0.0).map(|number| number as u64)
     }

@@ -2,7 +2,7 @@
 
 pub(super) mod need;
 
-use std::{cell::RefCell, io::Write, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
 use http::HeaderName;
 use octelium_actors::{
@@ -143,16 +143,21 @@ impl Held {
         let (slash, part) = (if self.limit.part.is_empty() { "" } else { "/" }, self.limit.part);
         // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
         let [limit, left] = [budget.limit, self.standing.0].map(|amount| amount.min(999_999_999_999_999));
+        let text = |value: &mut Vec<u8>, parts: &[&str]| parts.iter().for_each(|it| value.extend(it.as_bytes()));
+        let number = |value: &mut Vec<u8>, key, amount: u64| text(value, &[key, itoa::Buffer::new().format(amount)]);
         headers.append_with(&HeaderName::from_static("ratelimit-policy"), |value| {
-            write!(value, "\"{name}{slash}{part}\";q={limit};qu=\"{unit}\"").ok();
+            text(value, &["\"", name, slash, part, "\""]);
+            number(value, ";q=", limit);
+            text(value, &[";qu=\"", unit, "\""]);
             if let Some(window) = window {
-                write!(value, ";w={window}").ok();
+                number(value, ";w=", window);
             }
         });
         headers.append_with(&HeaderName::from_static("ratelimit"), |value| {
-            write!(value, "\"{name}{slash}{part}\";r={left}").ok();
+            text(value, &["\"", name, slash, part, "\""]);
+            number(value, ";r=", left);
             if window.is_some() {
-                write!(value, ";t={}", whole_seconds(self.standing.1)).ok();
+                number(value, ";t=", whole_seconds(self.standing.1));
             }
         });
     }
