@@ -127,6 +127,13 @@ impl LastUses {
             Reason::Anonymous | Reason::ModelData => None,
             _ => return,
         };
+        // All anonymous callers have one right, so one lookup a second is enough.
+        if session.is_none() {
+            if route.anonymous_use_unix.load(Relaxed) == now_unix {
+                return;
+            }
+            route.anonymous_use_unix.store(now_unix, Relaxed);
+        }
         let right = Right::of(session.map(|session| &*session.user), route);
         // No single rule has decided, so it may have been one of the key's.
         if let Some(session) = session.filter(|session| rule.is_none() && !session.policies.is_empty()) {

@@ -139,6 +139,7 @@ pub(crate) fn route() -> Route {
         reference: octelium_api::Reference::default(),
         uid: "uid".into(),
         uid_number: 0,
+        anonymous_use_unix: Default::default(),
         cache: None,
         namespace: Arc::default(),
         service: resource(core::Service::default()),

@@ -194,6 +194,7 @@ pub fn route(
     Some(Route {
         uid: stored.object.reference().uid.into(),
         uid_number: crate::last_uses::uid(stored.object.uid()),
+        anonymous_use_unix: Default::default(),
         reference: stored.object.reference().into(),
         namespace: namespace.map(|namespace| namespaces.reference(namespace)).unwrap_or_default(),
         service: Resource::new(stored.clone()),

@@ -1,6 +1,9 @@
 //! A Service as the request path needs it: every name resolved, every rule compiled, every header value made.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, AtomicU64},
+};
 
 use http::HeaderValue;
 use octelium_api::{Reference, core::service::spec::config::upstream::KubernetesService};
@@ -105,6 +108,8 @@ pub struct Route {
     pub namespace_subject: Option<Resource>,
     /// Its uid, parsed once.
     pub uid_number: u128,
+    /// The second in which an anonymous use was last noted.
+    pub(crate) anonymous_use_unix: AtomicI64,
     /// For access logs.
     pub reference: Reference,
     /// The reference of its Namespace.

@@ -46,6 +46,10 @@ pub static VERSION: LazyLock<String> = LazyLock::new(|| {
 });
 
 pub fn asset(path: &str) -> Option<Response> {
+    // Each request to a Service at the cluster's domain asks.
+    if !path.starts_with("/assets/") {
+        return None;
+    }
     let (_, media_type, text) = ASSETS.iter().find(|(is, ..)| *is == path)?;
     let mut response = Response::new(Bytes::from_static(text.as_bytes()));
     response.headers_mut().extend([

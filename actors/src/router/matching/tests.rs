@@ -25,6 +25,7 @@ fn service(object: &str, kind: &str, spec: Value) -> Arc<Route> {
         routing: routing.map(|routing| Box::new(routing.owned_by(&resource, None))),
         access: if spec.is_anonymous { Access::Anonymous } else { Access::Session },
         uid_number: 0,
+        anonymous_use_unix: Default::default(),
         reference: resource.reference().into(),
         service: Resource::new(Arc::new(Stored { object: resource, sealed: None, created_index: 0 })),
         ..crate::tests::route()

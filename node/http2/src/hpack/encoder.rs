@@ -97,6 +97,10 @@ impl BlockWriter<'_> {
     pub(crate) fn field(&mut self, name: &[u8], value: &[u8]) {
         // Rules and scripts can make such values, for which strict peers reset the stream.
         let value = super::trim_blanks(value);
+        // Each response has two of these, and looking for them would be in vain.
+        if name.ends_with(b"-request-id") {
+            return self.literal(LITERAL, name, value);
+        }
         let Encoder { table, inserted, slots, seen, .. } = self.encoder;
         let hash = hash(name, value);
         let choices = [(hash >> 8) as usize % SLOTS, (hash >> 16) as usize % SLOTS];
@@ -193,6 +197,7 @@ fn integer(out: &mut Vec<u8>, (first_bits, prefix_bits): (u8, u32), number: usiz
     }
 }
 
+#[inline]
 fn string(out: &mut Vec<u8>, bytes: &[u8]) {
     integer(out, STRING, bytes.len());
     out.extend_from_slice(bytes);

@@ -128,8 +128,11 @@ impl Trace {
 
     /// Sets the ids that the caller gets. Upstreams' and plugins' `X-Octelium-*` headers have been removed by now.
     pub fn set_response_headers(&self, id: Id, headers: &mut Headers) {
-        self.add_request_id(id, headers);
-        headers.append_own(&OWN_ID, id.digits().as_flattened());
+        let digits = id.digits();
+        if !headers.contains_key(REQUEST_ID.as_str()) {
+            headers.append_own(&REQUEST_ID, self.request_id.as_deref().unwrap_or(digits.as_flattened()));
+        }
+        headers.append_own(&OWN_ID, digits.as_flattened());
     }
 
     /// The id that an upstream has given the request, from its response. One that repeats the id or the `credential` that
@@ -184,7 +187,7 @@ impl Trace {
         text[3..19].copy_from_slice(&hex::digits(high));
         text[19..35].copy_from_slice(&hex::digits(low));
         text[36..52].copy_from_slice(&hex::digits(span_id));
-        text[53..].copy_from_slice(&hex::digits(self.flags.into())[14..]);
+        text[54] += self.flags & (SAMPLED | RANDOM);
         text
     }
 }

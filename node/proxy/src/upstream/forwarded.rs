@@ -94,6 +94,7 @@ pub fn set(headers: &mut Headers, caller: &Caller<'_>) {
 }
 
 /// Host and port as they stand in `Host`.
+#[inline]
 pub fn authority(value: &mut Vec<u8>, host: &str, port: Option<u16>) {
     value.extend_from_slice(host.as_bytes());
     if let Some(port) = port {
