@@ -471,7 +471,7 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   includeAPI:
-                    description: "The control API shows such a certificate to all clients, which must then trust that CA instead of `ca.pem`. Default: false."
+                    description: "Also uses an ACME certificate for the control API, with all clients. They must then trust the ACME CA instead of `ca.pem`. Default: false."
                     nullable: true
                     type: boolean
                   profile:

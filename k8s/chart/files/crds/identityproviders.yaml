@@ -32,7 +32,7 @@ spec:
     name: v1
     schema:
       openAPIV3Schema:
-        description: Somebody else who knows Users and vouches for them at the log-in.
+        description: An external provider that authenticates Users.
         properties:
           spec:
             description: The IdentityProvider's settings. Exactly one kind.

@@ -116,7 +116,9 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     cache:
-                      description: Answers from memory what was answered before.
+                      description: >-
+                        Caches responses for exact repetitions of a request. Despite its name, it
+                        doesn't match similar prompts.
                       nullable: true
                       properties:
                         allowUnsafeMethods:
