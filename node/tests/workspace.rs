@@ -54,6 +54,7 @@ const ROOMS: [(&str, &[&str]); 34] = [
             "login",
             "mcp",
             "openapi",
+            "platform",
             "plugins",
             "policy",
             "portal",
