@@ -92,7 +92,7 @@ async fn the_keys_of_a_lead_who_has_left_serve_but_do_not_administer() {
     let second = rotate_with_overlap(&max, "ci.payments").await;
 
     set_lock(root, "User", "ann", true).await.unwrap();
-    let cause = "maker `ann` is locked";
+    let cause = "creator `ann` is locked";
     for token in [&first, &child] {
         denied(administer(&root.with(token)).await, cause);
         assert_eq!(cluster.call(&get("orders.payments", "/").token(token)).await.status, 200);
@@ -138,7 +138,7 @@ async fn the_keys_of_a_lead_who_has_left_serve_but_do_not_administer() {
     let made = ["User ann is deleted", "child.payments API_KEY child.payments its token", "1 earlier Session"];
     assert_has(&shell.run(&["offboard", "ann"]).await.ok(), &made);
     person(root, "ann", &[]).await;
-    denied(administer(&root.with(&child)).await, "maker `ann` is deleted");
+    denied(administer(&root.with(&child)).await, "creator `ann` is deleted");
 
     let rotated = shell.run(&["offboard", "ann", "--rotate"]).await.ok();
     let new = rotated.lines().find_map(|line| line.strip_prefix("Access token: ")).unwrap();
@@ -178,7 +178,7 @@ async fn an_administrator_who_leaves_takes_along_only_the_programs_of_her_making
         administer(api).await.unwrap();
     }
     for api in [&of_ann, &old_client] {
-        denied(administer(api).await, "maker `ann` is disabled");
+        denied(administer(api).await, "creator `ann` is disabled");
     }
     expect(&bob, Type::KeyMakerLeft, &["bob of bob", "client-oauth2", "robot-login"]).await;
 }
