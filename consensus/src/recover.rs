@@ -44,6 +44,8 @@ pub async fn recover(options: &Options, forget: impl Fn(&str) -> bool) -> Result
     let recovered = rewrite(&directory, &snapshots, &mut log.store, forget).await;
     drop(log.store);
     log.thread.join().map_err(|_| Error::Failed { reason: "the writer of the log panicked".to_owned() })?;
+    // Closing isn't enough: a child that another thread has just forked holds the lock until it starts its program.
+    directory.lock().unlock().map_err(Error::io("unlock", path))?;
     recovered?.ok_or_else(|| nothing(path))
 }
 
