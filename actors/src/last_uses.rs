@@ -42,7 +42,7 @@ impl Right {
         let of_user = user.filter(|user| user.belongs_to_team).and_then(|user| user.teams.first());
         let of_service = || route.confinement.as_ref().map(|_| route.namespace.uid.as_str());
         Self {
-            user: user.map_or(0, |user| uid(&user.reference.uid)),
+            user: user.map_or(0, |user| user.uid_number),
             service: route.uid_number,
             through: 0,
             team: of_user.map(|team| team.object.uid()).or_else(of_service).map_or(0, uid),

@@ -23,6 +23,8 @@ use crate::{
 pub struct UserEntry {
     /// For access logs.
     pub reference: Reference,
+    /// Its uid, parsed once.
+    pub(crate) uid_number: u128,
     /// HUMAN or WORKLOAD.
     pub kind: user::spec::Type,
     /// Whether it has left.

@@ -198,6 +198,7 @@ pub(super) mod tests {
         Arc::new(UserEntry {
             team_names: octelium_policy::Value::list(Vec::new()),
             reference: Reference::default(),
+            uid_number: 0,
             kind: user::spec::Type::Workload,
             standing,
             teams: Arc::default(),

@@ -301,6 +301,7 @@ impl Table {
         };
         let entry = UserEntry {
             reference: stored.object.reference().into(),
+            uid_number: crate::last_uses::uid(stored.object.uid()),
             kind: spec.r#type(),
             standing: Standing::of(state, stored.object.uid()),
             team_names: team_names(teams.iter()),
