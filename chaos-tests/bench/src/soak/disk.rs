@@ -2,11 +2,12 @@
 
 use std::{
     fmt, fs,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 const MIB: u64 = 1 << 20;
+/// Stores count whole blocks, but not those in which ext4 notes where a file's parts are.
+const BLOCK_BYTES: u64 = 4096;
 /// A store deletes its oldest files after it has written new ones, and doesn't count its key.
 const SLACK_BYTES: u64 = 64 << 10;
 /// As `soak.yaml` says.
@@ -42,7 +43,7 @@ pub fn flags() -> impl Iterator<Item = String> {
     })
 }
 
-/// Allocated bytes, in the order of [`PARTS`].
+/// Bytes, in the order of [`PARTS`].
 type Sizes = [u64; PARTS.len()];
 
 pub struct Disk {
@@ -107,14 +108,14 @@ impl fmt::Display for Disk {
     }
 }
 
-/// The files below a directory with their allocated bytes, except those that the node deletes meanwhile.
+/// The files below a directory with their sizes in whole blocks, except those that the node deletes meanwhile.
 fn files(directory: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     // All names are read first, so that a file that is renamed meanwhile doesn't count twice.
     for entry in fs::read_dir(directory).into_iter().flatten().flatten().collect::<Vec<_>>() {
         match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => found.extend(files(&entry.path())),
-            Ok(metadata) => found.push((entry.path(), metadata.blocks() * 512)),
+            Ok(metadata) => found.push((entry.path(), metadata.len().next_multiple_of(BLOCK_BYTES))),
             Err(_) => {}
         }
     }
