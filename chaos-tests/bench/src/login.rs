@@ -1,4 +1,4 @@
-//! The table for people in `docs/src/performance.md`: a request with a cookie, beside one with a token and oauth2-proxy.
+//! The table for people in `README.md`: a request with a cookie, beside one with a token and oauth2-proxy.
 
 pub mod browser;
 pub mod oidc;
