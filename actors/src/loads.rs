@@ -114,7 +114,7 @@ impl Loads {
         });
         let (mut tick, mut sending, mut busy) = (interval(TELL_EVERY), FuturesUnordered::new(), HashSet::new());
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_idle = false;
+        let (mut is_idle, mut told_none) = (false, HashSet::new());
         loop {
             tokio::select! {
                 Some(member) = sending.next() => busy.retain(|other| *other != member),
@@ -123,8 +123,19 @@ impl Loads {
                     let request = self.own_counts().encode_to_vec();
                     is_idle = self.own.is_empty();
                     let others = replica.known_members().into_iter().map(|member| member.id);
-                    // A node that doesn't answer delays no other.
-                    for member in others.filter(|id| *id != replica.node_id() && busy.insert(*id)) {
+                    for member in others.filter(|id| *id != replica.node_id()) {
+                        if request.is_empty() && told_none.contains(&member) {
+                            continue;
+                        }
+                        // A node that is slow to answer delays no other, but must still hear that the calls have ended.
+                        if !busy.insert(member) {
+                            is_idle = false;
+                            continue;
+                        }
+                        match request.is_empty() {
+                            true => told_none.insert(member),
+                            false => told_none.remove(&member),
+                        };
                         let told = replica.ask_member(member, Method::Loads, request.clone(), VALID_FOR);
                         sending.push(told.map(move |_| member));
                     }
