@@ -61,9 +61,18 @@ async fn all_nodes_agree_on_a_conversation_until_the_load_of_one_node_moves_it()
     servers[busy].behave("stalled");
     let mut stalled = Vec::new();
     for conversation in &conversations[..5] {
-        let calls = servers[busy].calls();
-        stalled.push(gateway.open(&turn(*conversation, 3).stream()).await);
-        servers[busy].called(calls + 1).await;
+        // The fifth call is just within the limit, so it moves while another node's last call still counts.
+        let stall = async || {
+            let calls = servers[busy].calls();
+            let mut exchange = gateway.open(&turn(*conversation, 3).stream()).await;
+            exchange.read_until(|text| text.contains("Hello")).await;
+            if servers[busy].calls() > calls {
+                return Some(exchange);
+            }
+            exchange.finish().await;
+            None
+        };
+        stalled.push(until("a call at its own server", stall).await);
     }
     servers[busy].behave("ok");
     let ask = turn(conversations[5], 3).on(1);
