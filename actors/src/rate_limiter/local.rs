@@ -15,7 +15,7 @@ use super::{Admission, CounterId, Owner, SpendError, Token, shares::Shares, smoo
 const SHARDS: usize = 64;
 /// The most counters, over all shards.
 const COUNTERS_MAX: usize = 262_144;
-/// The shortest time between two sweeps of a full shard.
+/// The shortest time between two sweeps of a shard.
 const SWEEP_EVERY_NS: u64 = 100_000_000;
 /// Admissions within one part in this many of a window share an entry.
 const BATCHES: u64 = 64;
@@ -165,8 +165,10 @@ impl LocalLimits {
         }
         let (owner, now) = (owner(), now());
         let has_room = |used| self.shares.admits(owner, used, COUNTERS_MAX / SHARDS);
+        // Idle counters also go before the table grows, so that memory follows those in use.
+        let is_cramped = !has_room(counters.len()) || counters.len() == counters.capacity();
         // A flood of new keys must not sweep each time.
-        if !has_room(counters.len()) && swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
+        if is_cramped && swept_ns.saturating_add(SWEEP_EVERY_NS) <= now {
             *swept_ns = now;
             let idle = counters.extract_if(|_, counter| !counter.counts(now));
             idle.for_each(|(_, counter)| self.shares.remove(counter.owner));
@@ -292,6 +294,17 @@ mod tests {
         (0..COUNTERS_MAX / 2).for_each(|_| limits.shares.add(Owner::numbered(1, 1)));
         assert_eq!([fill(1, 1, 1), fill(1, 2, 1), fill(2, 3, 1)], [3072, 512, 512]);
         assert_eq!(fill(1, 1, 4_000_000_000), 3072, "a window later");
+    }
+
+    #[test]
+    fn keys_that_never_return_take_no_more_memory_over_time() {
+        let limits = LocalLimits::default();
+        for second in 1..1000_u64 {
+            let key = CounterId::from_digest(u128::from(second).to_be_bytes());
+            let spend = || limits.spend_at(key, 1, WINDOW, Owner::default, second * 1_000_000_000).is_ok();
+            assert_eq!([spend(), spend()], [true, false]);
+        }
+        assert!(limits.shards[0].lock().counters.capacity() < 16);
     }
 
     proptest! {
