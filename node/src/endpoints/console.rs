@@ -84,6 +84,7 @@ impl Calls<'_> {
             if self.is_update && recorded.get(&key).is_some_and(|at| (0..RECORD_EVERY_SECONDS).contains(&(now - at))) {
                 return false;
             }
+            recorded.sweep_before_growth(|at| now - at < RECORD_EVERY_SECONDS);
             recorded.insert(key, now);
             true
         })

@@ -1,7 +1,13 @@
 //! Finds the Session of an access token, a JWT, a cookie, a certificate or a tunnel. Each worker verifies a token once and keeps it in a bounded
 //! cache. Whether it is still valid is looked up in the view of Sessions on every request.
 
-use std::{borrow::Cow, cell::RefCell, rc::Rc, sync::Arc};
+use std::{
+    borrow::Cow,
+    cell::RefCell,
+    rc::Rc,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_actors::{
@@ -40,6 +46,8 @@ pub(crate) const AWS_TOKEN: &str = "x-amz-security-token";
 
 /// The most tokens that a worker keeps, and the most cookies.
 const TOKENS_MAX: usize = 16_384;
+/// A cookie doesn't say when it ends. After this long it makes way for a new one, and is opened again if it returns.
+const COOKIES_LAST: Duration = Duration::from_secs(10 * 60);
 const AWAITED_MAX: usize = 8192;
 /// No token of the gateway is longer. Longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 512;
@@ -75,6 +83,7 @@ struct OpenedCookie {
     cookie: SessionCookie,
     realm: Arc<str>,
     host: Box<str>,
+    opened: Instant,
 }
 
 /// What a request shows.
@@ -167,8 +176,9 @@ impl TokenVerifier {
         }
         let text = Some(text).filter(|text| text.len() <= TOKEN_BYTES_MAX)?;
         let cookie = SessionCookie::open(&self.sealer(routes), realm, host, text)?;
-        let cookies = &mut self.inner.borrow_mut().cookies;
-        cookies.insert(text.into(), OpenedCookie { cookie, realm: realm.clone(), host: host.into() });
+        let (cookies, opened) = (&mut self.inner.borrow_mut().cookies, Instant::now());
+        cookies.sweep_before_growth(|known| opened - known.opened < COOKIES_LAST);
+        cookies.insert(text.into(), OpenedCookie { cookie, realm: realm.clone(), host: host.into(), opened });
         Some(cookie)
     }
 
@@ -199,6 +209,7 @@ impl TokenVerifier {
         }
         let keys = inner.keys.as_ref().ok_or("no token key is known yet")?;
         let token = keys.verify(text, TokenKind::Access, now_unix).map_err(|error| error.to_string())?;
+        inner.tokens.sweep_before_growth(|known| now_unix < known.expires_unix);
         inner.tokens.insert(text.into(), token);
         Ok(token)
     }

@@ -21,6 +21,8 @@ use super::wire::{Record, Reply, Request};
 /// The prefix before the first item.
 const START: Hash = [0; 16];
 const PREFIXES_MAX: u64 = 32_768;
+/// After a longer pause, one turn of a conversation is copied whole.
+const PREFIXES_LAST: Duration = Duration::from_secs(15 * 60);
 
 /// The latest that it may be now, in milliseconds of Unix time.
 pub type Clock = Box<dyn Fn() -> i64 + Send + Sync>;
@@ -36,7 +38,11 @@ pub struct Store {
 
 impl Store {
     pub fn new(sealed: Arc<sealed::Store>, retention: Duration, clock: Clock) -> Self {
-        let prefixes = Cache::builder().max_capacity(PREFIXES_MAX).eviction_policy(EvictionPolicy::lru()).build();
+        let prefixes = Cache::builder()
+            .max_capacity(PREFIXES_MAX)
+            .time_to_live(PREFIXES_LAST)
+            .eviction_policy(EvictionPolicy::lru())
+            .build();
         let retention_millis = retention.as_millis().try_into().unwrap_or(u64::MAX);
         Self { sealed, retention_millis, clock, prefixes, is_failing: AtomicBool::new(false) }
     }
