@@ -67,7 +67,8 @@ async fn change(caller: &mut Caller, token: &str, name: &str) -> Result<()> {
     let config = json!({ "http": { "response": { "direct": { "inline": text } } } });
     let spec = json!({ "mode": "HTTP", "isPublic": true, "isAnonymous": true, "config": config });
     let service = json!({ "kind": "Service", "metadata": { "name": name }, "spec": spec });
-    caller.soak.call(Some(token), [CONTROL, "Apply"], &json!({ "changes": [{ "put": service }] })).await?;
+    let request = json!({ "requestID": format!("{name}-{}", caller.round), "changes": [{ "put": service }] });
+    caller.soak.call(Some(token), [CONTROL, "Apply"], &request).await?;
     caller.expect(&caller.soak.get(name, ""), 200, &text).await.map(drop)
 }
 
