@@ -45,7 +45,7 @@ impl Level {
     pub const DIALECTS: Self = Self(17);
     /// The short forms of Services.
     pub const SHORT_FORMS: Self = Self(18);
-    /// Tasks, marks, and people's tokens by registration or exchange.
+    /// Tasks, marks, and people's tokens by registration or exchange. Release 0.5.0 has this level.
     pub const TASKS: Self = Self(19);
     /// This program's level.
     pub const CURRENT: Self = Self::TASKS;
