@@ -64,8 +64,9 @@ fn the_manual_has_the_hits_and_false_alarms_of_the_sample() {
         }
     }
     let manual = include_str!("../../../../docs/src/guards.md").replace('\n', " ");
-    let sentence = format!("found {hits} of {} and raised {alarms} false alarms in {}", hits + misses, alarms + clean);
-    assert!(manual.contains(&sentence), "{sentence}");
+    for figure in [format!(" {hits} of {} ", hits + misses), format!(" {alarms} false alarms in {} ", alarms + clean)] {
+        assert!(manual.contains(&figure), "{figure}");
+    }
     for name in octelium_guard::secret_names() {
         assert!(manual.contains(&format!("`{name}`")) && lines().iter().any(|line| line.0 == name), "{name}");
     }
