@@ -4,7 +4,7 @@ use std::{thread::JoinHandle, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::{OptionFuture, join};
-use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase};
+use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase, Shutdown};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{Node, serving::Serving};
@@ -14,6 +14,8 @@ use crate::cluster;
 const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
 /// How long the disk may take for the content of the last calls.
 const CONTENT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a member of a cluster responds with `Connection: close` before it closes its ports.
+const CLOSING_FOR: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Finishes what is under way, and closes the log. A node that restarts or has no peers serves while it waits.
@@ -39,8 +41,13 @@ impl Node {
         if has_peers || !is_restart {
             shutdown.unless_forced(Box::pin(self.replica.announce_stop())).await;
             self.serving.leaving.send_replace(true);
-            // Load balancers need time to learn that callers should go elsewhere.
-            shutdown.unless_forced(join(step_down(), sleep(self.drain_delay))).await;
+            let closing = match self.pod {
+                _ if is_restart || !has_peers || !has_successor => Duration::ZERO,
+                // It has had its delay in `preStop`.
+                Some(_) => CLOSING_FOR,
+                None => self.drain_delay.min(CLOSING_FOR),
+            };
+            shutdown.unless_forced(join(step_down(), wait_for_callers(&shutdown, self.drain_delay, closing))).await;
         }
         if has_peers {
             if !is_restart {
@@ -164,5 +171,15 @@ impl Node {
         self.replica.close().await?;
         tracing::info!("stopped");
         Ok(())
+    }
+}
+
+/// Load balancers need `delay` to learn that callers should go elsewhere. During `closing`, its last part, each response ends its
+/// connection, because closing an idle one would fail a request that is on its way.
+async fn wait_for_callers(shutdown: &Shutdown, delay: Duration, closing: Duration) {
+    sleep(delay.saturating_sub(closing)).await;
+    if !closing.is_zero() {
+        shutdown.enter(Phase::Announced);
+        sleep(closing).await;
     }
 }

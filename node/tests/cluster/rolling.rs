@@ -365,3 +365,17 @@ async fn no_request_fails_while_nodes_come_go_and_restart() {
     let counts = seen.counts();
     assert!(counts[0] > 200 && counts[1] > 200 && counts[2] > 20, "{counts:?}");
 }
+
+#[tokio::test]
+async fn a_stopping_member_ends_kept_connections_while_its_port_is_still_open() {
+    let first = Member::start(&[]).await;
+    let second = Member::start(&["--join", &first.invitation("10m").await, "--drain-delay", "3s"]).await;
+    let (address, call) = (second.process().http, get("unknown", "/"));
+    let is_ended =
+        async |connection: &mut Connection| connection.call(&call).await.header("connection") == Some("close");
+    let mut kept = Connection::plain(address).await;
+    assert!(!is_ended(&mut kept).await);
+    second.process().send("TERM").await;
+    until("the last response", async || is_ended(&mut kept).await.then_some(())).await;
+    assert!(is_ended(&mut Connection::plain(address).await).await);
+}
