@@ -132,13 +132,14 @@ def bad_images(gateway, _):
             service("refused", container(f"{host}/private:1", credentials=credentials)),
             wait=False,
         )
+        # A kubelet that doesn't see the new Secret yet pulls without it, and tries again later.
+        expected = "Basic " + base64.b64encode(b"linus:old-password").decode()
+        wait_for("the credentials at the registry", lambda: expected in registry.authorizations)
         for name, reason in {"missing": "not found", "refused": "401 Unauthorized"}.items():
             await_upstream(gateway, name, reason)
             expect((answer := gateway.call(name))[0] in (502, 503), f"{name} answered {answer}")
             gateway.ctl("delete", "service", name)
         registry.shutdown()
-    expected = "Basic " + base64.b64encode(b"linus:old-password").decode()
-    expect(expected in registry.authorizations, "the registry never got the credentials")
 
 
 SCENARIOS = [examples, new_image, changed_secret, bad_images]
