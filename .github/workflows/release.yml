@@ -21,9 +21,8 @@ jobs:
     strategy:
       matrix:
         include:
-          # The packages need the glibc of the system that builds them, and that of 24.04 is too new for Debian 12.
-          - {system: linux-amd64, runner: ubuntu-22.04}
-          - {system: linux-arm64, runner: ubuntu-22.04-arm}
+          - {system: linux-amd64, runner: ubuntu-24.04}
+          - {system: linux-arm64, runner: ubuntu-24.04-arm}
           - {system: macos-arm64, runner: macos-15}
           - {system: windows-amd64, runner: windows-2025}
     runs-on: ${{ matrix.runner }}
@@ -33,19 +32,40 @@ jobs:
         shell: bash
     env:
       SYSTEM: ${{ matrix.system }}
+      # Programs need the glibc that they are linked with. This image has the version in packaging/glibc.
+      OLDEST_LINUX: ubuntu:22.04
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - name: Build the programs on the oldest Linux
+        if: runner.os == 'Linux'
+        run: |
+          docker run --rm --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" --workdir /source "$OLDEST_LINUX" bash -ec "
+            apt-get update -qq
+            DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends build-essential ca-certificates python3
+            PATH=/rust/bin:\$PATH packaging/compile target/packaged
+            chown -R $(id -u):$(id -g) target"
+          packaging/glibc target/packaged/release/{octelium-node,octeliumctl,octelium}
+      # The image takes its libraries and CA roots from the runner, whose system gets security updates for longer.
       - name: Build the packages, image and chart
         if: runner.os == 'Linux'
         run: |
-          packaging/release "$GITHUB_REF_NAME"
+          packaging/release --binaries target/packaged/release "$GITHUB_REF_NAME"
           packaging/smoke target/packaged/release
+      - name: Check that the oldest Linux has the package's dependencies
+        if: runner.os == 'Linux'
+        run: >-
+          docker run --rm --volume "$PWD/target/packages:/packages:ro" "$OLDEST_LINUX"
+          bash -ec 'apt-get update -qq; apt-get install --simulate /packages/octelium_*.deb'
       - name: Build the three programs
         if: runner.os == 'macOS'
+        env:
+          # The runner has 7 GB of memory, which is too little to optimize the node as a whole.
+          CARGO_PROFILE_RELEASE_LTO: "off"
+          CARGO_BUILD_JOBS: "2"
         run: |
           cargo install --locked --no-track --target-dir target --root target/stage --path node
           cargo install --locked --no-track --target-dir target --root target/stage --path cli
