@@ -1,0 +1,64 @@
+"""Reads and writes table.txt, and compares rows with it and with differences.toml."""
+
+import json
+from collections import Counter, defaultdict
+
+RECORD = "Record the table again with the last release's programs, as README.md describes."
+
+
+def dump(rows, release):
+    blocks = ["\n  ".join([name, *lines]) for name, lines in rows.items()]
+    return "\n\n".join([f"# Recorded from {release} by `run --record`. Don't edit: see README.md.", *blocks]) + "\n"
+
+
+def parse(text):
+    blocks = [block.split("\n  ") for block in text.strip().split("\n\n")[1:]]
+    return {name: lines for name, *lines in blocks}
+
+
+def problems(recorded, observed, entries):
+    """A paragraph for each reason to fail."""
+    for name in sorted(observed.keys() - recorded.keys()):
+        yield f"The case `{name}` has no recorded row. {RECORD}"
+    for name in sorted(recorded.keys() - observed.keys()):
+        yield f"The row `{name}` has no case. Put its case back into cases.py."
+
+    names = [name for name in observed if name in recorded]
+    lost = {name: Counter(recorded[name]) - Counter(observed[name]) for name in names}
+    gained = {name: Counter(observed[name]) - Counter(recorded[name]) for name in names}
+
+    for entry in entries:
+        if not is_complete(entry):
+            yield f"An entry of differences.toml needs `rows`, `corrects`, and lines in `was` or `now`, and takes nothing else: {entry}"
+            continue
+
+        was = Counter(entry.get("was"))
+        now = Counter(entry.get("now"))
+        for name in entry["rows"]:
+            if name in lost and was <= lost[name] and now <= gained[name]:
+                lost[name] -= was
+                gained[name] -= now
+            else:
+                yield (
+                    f"The row `{name}` doesn't differ as this entry of differences.toml says: {entry['corrects']}\n"
+                    "Restore that correction, or else update or remove the stale entry."
+                )
+
+    unlisted = defaultdict(list)
+    for name in names:
+        if lost[name] or gained[name]:
+            unlisted[tuple(lost[name].elements()), tuple(gained[name].elements())].append(name)
+    for (was, now), rows in unlisted.items():
+        yield (
+            "# These rows differ from the last release. Restore its behaviour or, if that was wrong, add this to differences.toml:\n"
+            f'[[table]]\nrows = {array(rows)}\ncorrects = ""  # the wrong result\nwas = {array(was)}\nnow = {array(now)}'
+        )
+
+
+def is_complete(entry):
+    has_lines = entry.get("was") or entry.get("now")
+    return entry.get("rows") and entry.get("corrects") and has_lines and entry.keys() <= {"rows", "corrects", "was", "now"}
+
+
+def array(lines):
+    return json.dumps(lines, indent=2 if len(lines) > 1 else None, ensure_ascii=False)
