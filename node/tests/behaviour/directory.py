@@ -1,4 +1,4 @@
-"""Fills a data directory with a release's own programs. Only `run --record` needs this."""
+"""Fills a data directory with commands that the last release has."""
 
 import base64
 import json

@@ -29,7 +29,7 @@ def problems(recorded, observed, entries):
 
     for entry in entries:
         if not is_complete(entry):
-            yield f"An entry of differences.toml needs `rows`, `corrects`, and lines in `was` or `now`, and takes nothing else: {entry}"
+            yield f"An entry of differences.toml needs `rows`, `corrects`, and lines in `was` or `now`, as its comment shows: {entry}"
             continue
 
         was = Counter(entry.get("was"))
@@ -57,7 +57,8 @@ def problems(recorded, observed, entries):
 
 def is_complete(entry):
     has_lines = entry.get("was") or entry.get("now")
-    return entry.get("rows") and entry.get("corrects") and has_lines and entry.keys() <= {"rows", "corrects", "was", "now"}
+    is_known = entry.keys() <= {"rows", "corrects", "was", "now", "only"} and entry.get("only") in (None, "stored", "created")
+    return entry.get("rows") and entry.get("corrects") and has_lines and is_known
 
 
 def array(lines):
