@@ -1,17 +1,25 @@
 //! What a Service's protocol adds to the pipeline. Each function is one step, and has an arm for each protocol.
 //!
 //! The code that all protocols share reaches `llm` and `mcp` only through this module: [`rules`] has what decisions ask,
-//! [`guards`] what guards ask, and [`observe`] what records, spans and metrics do.
+//! [`guards`] what guards ask, [`bodies`] what buffers ask, [`upstream`] what forwarding asks, and [`observe`] what records,
+//! spans and metrics do. [`service`] is about whole Services.
+//!
+//! Each property names every variant, so that a new protocol can't silently get plain HTTP's caching, approvals or
+//! handling of credentials. `grpc()`, `llm()` and `mcp()` are for reaching a call's data, not for deciding.
 
+#![warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
+mod bodies;
 mod guards;
 pub(crate) mod observe;
 mod rules;
+pub(crate) mod service;
+mod upstream;
 
-use std::{cell::Ref, rc::Rc, sync::Arc};
+use std::{rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::HeaderName;
 use octelium_actors::router::{EffectiveConfig, Route, Routes};
 use octelium_api::core::service::spec::Mode;
 use octelium_http::Response;
@@ -62,23 +70,9 @@ impl Protocol {
         if let Self::Mcp(call) = self { Some(call) } else { None }
     }
 
-    pub(crate) fn is_llm(&self) -> bool {
-        matches!(self, Self::Llm(_))
-    }
-
-    pub(crate) fn is_mcp(&self) -> bool {
-        matches!(self, Self::Mcp(_))
-    }
-
     /// The route of a request to a model.
     pub(crate) fn recognized(&self) -> Option<&Recognized> {
         self.llm()?.route.as_ref()
-    }
-
-    /// For a request to a model: the headers that plugins have set, which every provider gets.
-    #[inline]
-    pub(crate) fn plugin_headers(&self) -> Option<Ref<'_, Vec<HeaderName>>> {
-        Some(self.llm()?.plugin_headers.borrow())
     }
 
     /// Writes a refusal as the protocol's SDKs read it. Returns whether it has such a form.
@@ -91,14 +85,12 @@ impl Protocol {
         true
     }
 
-    /// Whether its own code limits the wait for the upstream, in place of the node's timeouts.
-    pub fn has_own_deadline(&self) -> bool {
-        matches!(self, Self::Llm(_) | Self::Mcp(_))
-    }
-
     /// The path as an MCP client wrote it, if its final slash was corrected.
     pub(crate) fn sent_path(&self) -> Option<&str> {
-        self.mcp()?.sent_path.as_deref()
+        match self {
+            Self::Mcp(call) => call.sent_path.as_deref(),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => None,
+        }
     }
 }
 
@@ -117,8 +109,9 @@ pub(crate) fn check(
     routes: &Routes,
 ) -> Result<(), Rejection> {
     recognize(request, route);
-    if request.protocol.mcp().is_some() {
-        mcp::admit::check_origin(request, route, routes)?;
+    match request.protocol {
+        Protocol::Mcp(_) => mcp::admit::check_origin(request, route, routes)?,
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
     }
     match &route.llm {
         Some(_) => llm::admit::take_key(request, verifier, routes),
@@ -135,7 +128,9 @@ fn recognize(request: &mut Request, route: &Route) {
     if let (Some(service), Protocol::Http) = (&route.mcp, &request.protocol) {
         mcp::admit::recognize(request, service);
     }
-    if let (Some(api), Protocol::Http) = (&route.openapi, &request.protocol) {
+    if let Some(api) = &route.openapi
+        && request.protocol.follows_openapi()
+    {
         request.operation = openapi::find(request, &request.target, api);
     }
 }
@@ -146,24 +141,30 @@ pub(crate) fn before_refusal(request: &mut Request, routes: &Routes, rejection: 
     if let Some(route) = route.filter(|_| matches!(request.protocol, Protocol::Http)).cloned() {
         recognize(request, &route);
     }
-    if let Some(call) = request.protocol.mcp().cloned() {
-        mcp::admit::before_refusal(&call, request, rejection);
+    match &request.protocol {
+        Protocol::Mcp(call) => mcp::admit::before_refusal(&call.clone(), request, rejection),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
     }
 }
 
 /// Reads as much of the body as rules need, and finds what else they see of the request.
 pub(crate) async fn read(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads) -> Result<(), Rejection> {
     let RouteContext { proxy, route, routes } = cx;
-    if let (Some(call), Some(service)) = (exchange.request.protocol.mcp().cloned(), &route.mcp) {
-        let reading = async {
-            mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
-            mcp::begin(&call, exchange)?;
-            body::buffer(exchange, route, reads).await?;
-            mcp::target::find(cx, call, exchange, reads).await
-        };
-        return Box::pin(reading).await;
+    match &exchange.request.protocol {
+        Protocol::Mcp(call) if let Some(service) = &route.mcp => {
+            let call = call.clone();
+            let reading = async {
+                mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
+                mcp::begin(&call, exchange)?;
+                body::buffer(exchange, route, reads).await?;
+                mcp::target::find(cx, call, exchange, reads).await
+            };
+            Box::pin(reading).await
+        }
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {
+            read_body(Some(proxy), exchange, route, reads).await
+        }
     }
-    read_body(Some(proxy), exchange, route, reads).await
 }
 
 /// [`read`] for the protocols that ask no server first. Rehearsals use it without a `proxy`, so they can't read anybody's
@@ -175,22 +176,27 @@ pub(crate) async fn read_body(
     route: &Arc<Route>,
     reads: Reads,
 ) -> Result<(), Rejection> {
-    if let (Protocol::Llm(call), Some(service)) = (&exchange.request.protocol, &route.llm) {
-        let is_streamed = call.route.as_ref().is_some_and(|route| route.endpoint.is_file_or_batch());
-        Box::pin(llm::admit::read(call.clone(), proxy, exchange, service)).await?;
-        // Before plugins, so that a call which a stopping node refuses uses up no limit.
-        if let Some(guard) = exchange.guard.as_ref().filter(|_| exchange.request.method == http::Method::POST) {
-            guard.begin_call(Kind::ModelCall)?;
+    match &exchange.request.protocol {
+        Protocol::Llm(call) if let Some(service) = &route.llm => {
+            let is_streamed = call.route.as_ref().is_some_and(|route| route.endpoint.is_file_or_batch());
+            Box::pin(llm::admit::read(call.clone(), proxy, exchange, service)).await?;
+            // Before plugins, so that a call which a stopping node refuses uses up no limit.
+            if let Some(guard) = exchange.guard.as_ref().filter(|_| exchange.request.method == http::Method::POST) {
+                guard.begin_call(Kind::ModelCall)?;
+            }
+            if is_streamed {
+                // Rules read each request in it instead.
+                return Ok(());
+            }
         }
-        if is_streamed {
-            // Rules read each request in it instead.
-            return Ok(());
-        }
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {}
     }
     if route.mode == Mode::Grpc {
         grpc::check_encoding(&exchange.request, reads)?;
     }
-    if let (Some(api), Protocol::Http) = (&route.openapi, &exchange.request.protocol) {
+    if let Some(api) = &route.openapi
+        && exchange.request.protocol.follows_openapi()
+    {
         openapi::check_readings(&exchange.request, api, reads)?;
     }
     body::buffer(exchange, route, reads).await
@@ -201,7 +207,10 @@ pub(crate) async fn read_body(
 pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveConfig>>, Rejection>> {
     match request.route.as_ref().and_then(|route| request.drawn_config(route)) {
         Some(config) => Some(Ok(Some(config.clone()))),
-        None => request.protocol.mcp()?.config.get().cloned(),
+        None => match &request.protocol {
+            Protocol::Mcp(call) => call.config.get().cloned(),
+            Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => None,
+        },
     }
 }
 
@@ -268,16 +277,19 @@ pub(crate) async fn send(
 /// Makes a response that the configuration or a plugin has written one of the protocol.
 #[inline]
 pub(crate) fn adapt(exchange: &Exchange, response: &mut Response) {
-    if let Protocol::Mcp(call) = &exchange.request.protocol {
-        mcp::refusal::adapt(call, exchange, response);
+    match &exchange.request.protocol {
+        Protocol::Mcp(call) => mcp::refusal::adapt(call, exchange, response),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
     }
 }
 
 /// What records the response as its caller will read it, if anything does.
 #[inline]
 pub(crate) fn recording<'a>(exchange: &'a Exchange, response: &'a mut Response) -> Option<LocalBoxFuture<'a, ()>> {
-    let call = exchange.request.protocol.llm()?;
-    Some(Box::pin(call.content.get()?.clone().response(call.route.as_ref(), response)))
+    match &exchange.request.protocol {
+        Protocol::Llm(call) => Some(Box::pin(call.content.get()?.clone().response(call.route.as_ref(), response))),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) => None,
+    }
 }
 
 /// Gives the response or refusal its final form, and ties the guard to it.

@@ -108,7 +108,7 @@ impl Guarded {
             self.summary.content_type = response.headers.get("content-type").map(<[u8]>::to_vec);
         }
         let request = &mut self.exchange.request;
-        if request.protocol.grpc().is_some() {
+        if request.protocol.is_message_stream() {
             request.timeline.responded();
         } else if (is_logged || request.timeline.is_on()) && (response.upgrade.is_some() || response.headers.is_live())
         {
@@ -196,10 +196,8 @@ pub fn observe(guard: ResponseGuard, mut response: Response, deadline: Option<In
 /// The same for a stream or a download, which a stopping node must tell apart.
 fn observe_long(guard: ResponseGuard, mut response: Response, deadline: Option<Instant>) -> Response {
     let (exchange, headers) = (&guard.0.exchange, &response.headers);
-    let (protocol, is_get) = (&exchange.request.protocol, exchange.request.method == http::Method::GET);
-    // The events that answer a POST are one result, which has an end and must not look complete before it.
-    let is_stream =
-        !protocol.is_llm() && if is_get || protocol.is_mcp() { headers.is_live() } else { headers.is_call() };
+    let is_get = exchange.request.method == http::Method::GET;
+    let is_stream = exchange.request.protocol.drains_as_stream(is_get, headers);
     exchange.guard.iter().for_each(|guard| guard.set_kind(if is_stream { Kind::Stream } else { Kind::Transfer }));
     let is_subscription = is_stream
         && is_get

@@ -32,7 +32,6 @@ use super::in_flight;
 use crate::{
     Proxy,
     exchange::{Exchange, Request},
-    protocol::Protocol,
     respond::{Code, Rejection},
 };
 
@@ -131,10 +130,10 @@ pub(crate) async fn find(proxy: &Rc<Proxy>, exchange: &mut Exchange, route: &Rou
     Ok(Progress::Approved)
 }
 
-/// A plain request also gets the approved body, since its headers may have a boundary, a checksum or a signature of these bytes.
+/// Gives the repeat what was approved.
 fn restore(request: &mut Request, approved: &Wanted) {
     headers::restore(request, &approved.headers);
-    if matches!(request.protocol, Protocol::Http) && !approved.call.content.is_empty() {
+    if request.protocol.restores_approved_body() && !approved.call.content.is_empty() {
         let content = Bytes::copy_from_slice(&approved.call.content);
         if let Some(buffered) = &mut request.buffered {
             buffered.clone_from(&content);

@@ -93,8 +93,7 @@ pub fn note_awaited(proxy: &Proxy, key: u64, rejection: &Rejection) {
 /// Takes away what no rule, expression or upstream may see of a request.
 pub(crate) fn hide_credentials(request: &mut Request, verifier: &authenticate::TokenVerifier, routes: &Routes) {
     let takes_jwts = authenticate::bearer_providers(request).is_some();
-    // An application behind another proxy may rely on a copy of the JWT. Providers and MCP servers could only misuse it.
-    let hides_copies = takes_jwts && (request.protocol.is_llm() || request.protocol.is_mcp());
+    let hides_copies = takes_jwts && request.protocol.hides_jwt_copies();
     let jwt = if hides_copies { authenticate::shown_jwt(request, routes).map(|(_, text)| text) } else { None };
     let Request { headers, route, trace, .. } = request;
     if let Some(route) = route.as_ref().filter(|_| takes_jwts) {

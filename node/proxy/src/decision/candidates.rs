@@ -9,7 +9,6 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use crate::{
     exchange::{Request, Target},
     inbound::readings::{self, Reading},
-    protocol::Protocol,
     respond::{Code, Rejection},
 };
 
@@ -22,7 +21,7 @@ pub(super) fn escaped(path: &str) -> String {
 /// The API of a request that may have candidates.
 #[inline]
 fn api_in_doubt(request: &Request) -> Option<&Api> {
-    let api = request.route.as_ref()?.openapi.as_deref().filter(|_| matches!(request.protocol, Protocol::Http))?;
+    let api = request.route.as_ref()?.openapi.as_deref().filter(|_| request.protocol.follows_openapi())?;
     let is_certain = |found| {
         let target = (request.escaped_path(), request.query());
         with_head(api, target, &request.headers, |head| api.document.is_certain(head, found)) == Some(true)

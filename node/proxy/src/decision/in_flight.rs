@@ -370,7 +370,7 @@ impl RevocationGuard {
             return Err(shutdown::rejection());
         }
         let may_upload = [Method::POST, Method::PUT, Method::PATCH].contains(&request.method);
-        if work.is_earlier && work.kind == Kind::Request && may_upload && request.protocol.grpc().is_none() {
+        if work.is_earlier && work.kind == Kind::Request && may_upload && !request.protocol.is_message_stream() {
             self.set_kind(Kind::Transfer);
         }
         let now = Now::read();

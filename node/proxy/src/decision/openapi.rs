@@ -23,7 +23,6 @@ use crate::{
     exchange::{Caller, Exchange, Request, Target},
     identity::bearer,
     inbound::{body, readings},
-    protocol::Protocol,
     respond::{Code, Rejection},
 };
 
@@ -44,7 +43,7 @@ pub(crate) struct Tool {
 impl Tool {
     /// The caller, who was authenticated at the tool's Service, if this one accepts it too.
     pub fn caller_at(&self, proxy: &Proxy, request: &Request, route: &Route) -> Result<Option<Caller>, Rejection> {
-        if !matches!(request.protocol, Protocol::Http) || request.operation != Some(self.operation) {
+        if !request.protocol.follows_openapi() || request.operation != Some(self.operation) {
             return Err(Rejection::new(
                 Code::PathInvalid,
                 "the tool's arguments lead to something other than its operation",
@@ -191,7 +190,7 @@ fn check_unknown(request: &Request, api: &Api) -> Result<(), Rejection> {
     let is_preflight =
         request.method == Method::OPTIONS && request.headers.contains_key("access-control-request-method");
     match api.find(&request.method, request.escaped_path()) {
-        _ if api.allows_unknown || !matches!(request.protocol, Protocol::Http) => Ok(()),
+        _ if api.allows_unknown || !request.protocol.follows_openapi() => Ok(()),
         Err(Miss::Method { .. }) if is_preflight => Ok(()),
         Err(Miss::Method { allowed }) => {
             let allowed = allowed.iter().map(Method::as_str).collect::<Vec<_>>().join(", ");

@@ -130,7 +130,7 @@ impl Flow {
             Stop::Guard(rejection) => rejection,
         };
         let protocol = &self.guards.protocol;
-        let is_denied = protocol.is_llm() && protocol.guard_record().is_some_and(Record::has_denied);
+        let is_denied = protocol.cuts_off_denied_stream() && protocol.guard_record().is_some_and(Record::has_denied);
         protocol.note_failure(&rejection);
         self.guards.failure.set(Some(rejection));
         // An error becomes the protocol's error event.

@@ -32,7 +32,6 @@ use super::{admission::AddressUsage, form_body, json_body};
 use crate::{
     decision::in_flight,
     exchange::{self, Exchange},
-    protocol::Protocol,
     respond::{Code, Rejection},
     share::{self, Holding, Owner, Pool},
     upstream::sigv4,
@@ -235,10 +234,8 @@ fn invalid(error: String) -> Rejection {
 
 /// The largest body that rules read of this request. A prompt or an MCP message has passed its own limit, and is in memory anyway.
 pub(crate) fn rule_bytes_max(request: &exchange::Request, settings: router::Body) -> usize {
-    match request.protocol {
-        Protocol::Llm(_) | Protocol::Mcp(_) if request.buffered.is_some() => settings.bytes_max,
-        _ => settings.bytes_max.min(POLICY_BYTES_MAX),
-    }
+    let is_limited = request.protocol.has_own_body_limit() && request.buffered.is_some();
+    if is_limited { settings.bytes_max } else { settings.bytes_max.min(POLICY_BYTES_MAX) }
 }
 
 /// Whether the buffered body would take too long to parse on a worker.
@@ -270,7 +267,7 @@ pub(crate) fn keeps_map(request: &exchange::Request) -> bool {
 }
 
 fn is_form(request: &exchange::Request, bytes: &[u8]) -> bool {
-    request.protocol.is_llm() && form::is_form(bytes)
+    request.protocol.takes_forms() && form::is_form(bytes)
 }
 
 fn parse(bytes: &[u8], is_form: bool) -> Result<Value, String> {
@@ -342,7 +339,7 @@ pub fn drop_map(exchange: &mut Exchange) {
 /// A sentence, if no rule wanted it when it was read, and it is a large prompt or no JSON object.
 pub fn reparse_map(request: &exchange::Request) -> Result<Option<Value>, String> {
     match request.buffered.as_ref().filter(|bytes| !bytes.is_empty() && request.body_map.is_none()) {
-        Some(_) if is_large(request) && request.protocol.is_llm() => Err("it is too large".to_owned()),
+        Some(_) if is_large(request) && !request.protocol.reparses_large_body() => Err("it is too large".to_owned()),
         Some(bytes) => parse(bytes, is_form(request, bytes)).map(Some),
         None => Ok(request.body_map.clone()),
     }
@@ -350,7 +347,7 @@ pub fn reparse_map(request: &exchange::Request) -> Result<Option<Value>, String>
 
 /// All bytes of the request's body, which stays there to be sent.
 pub(crate) async fn whole(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection> {
-    let reservation = if exchange.request.protocol.is_llm() && exchange.request.body.as_whole().is_none() {
+    let reservation = if exchange.request.protocol.waits_for_memory() && exchange.request.body.as_whole().is_none() {
         let (guard, watched, _) = exchange.guarded();
         let waiting = pin!(wait::for_prompt(watched.request, watched.caller.is_some(), limit));
         in_flight::until_revoked(guard, watched, waiting).await??

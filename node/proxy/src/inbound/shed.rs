@@ -49,7 +49,7 @@ pub(crate) fn request(request: &mut Request) -> Result<(), Rejection> {
     match request.body.length() {
         Some(length) if is_large(length) => return Err(refusal("the request is large")),
         // The length of a stream of messages says nothing about the memory that it needs.
-        None if !request.wants_upgrade && request.protocol.grpc().is_none() => {
+        None if !request.wants_upgrade && !request.protocol.is_message_stream() => {
             request.body = std::mem::take(&mut request.body).transform(Counted(0));
         }
         _ => {}
@@ -87,8 +87,8 @@ impl Stall {
     /// Whether to end a response that waits for its caller, after `sent` bytes and with `left` to go.
     pub(crate) fn check(&mut self, request: &Request, sent: u64, left: Option<u64>) -> Option<Rejection> {
         request.route.as_ref()?;
-        // A model's answer fills buffers slowly, and would have to be paid for again.
-        let has_much_left = !request.protocol.is_llm() && left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
+        let has_much_left =
+            request.protocol.sheds_large_response() && left.map_or(sent > UNDECLARED_BYTES_MAX, is_large);
         let lacks_room = has_much_left && (Pressure::EndLarge.is_reached() || !self.admit());
         let ends = lacks_room || Pressure::RefuseLarge.is_reached() && self.is_timed_out(sent);
         ends.then(|| refusal("the caller reads the response too slowly"))

@@ -86,7 +86,7 @@ impl Finished<'_> {
 
     /// Whether it is a WebSocket or an event stream.
     fn is_open_ended(&self) -> bool {
-        self.exchange.outcome.is_stream && self.exchange.request.protocol.grpc().is_none()
+        self.exchange.outcome.is_stream && !self.exchange.request.protocol.is_message_stream()
     }
 
     /// The status of a gRPC call. A call without one was given up by its caller.

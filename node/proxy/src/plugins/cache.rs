@@ -30,8 +30,7 @@ fn config<'a>(host: &PluginHost<'a>) -> Option<&'a Arc<EffectiveConfig>> {
 
 pub(super) fn environment<'a>(host: &PluginHost<'a>) -> Option<Environment<'a>> {
     let PluginHost { proxy, route, request, evaluated, .. } = *host;
-    // The key would lack the credentials of the servers.
-    let config = config(host).filter(|_| !request.protocol.is_mcp())?;
+    let config = config(host).filter(|_| request.protocol.is_cacheable())?;
     let forwarded = config.headers.as_ref().map(|rules| rules.forwarded);
     Some(Environment {
         store: &proxy.views.cache,

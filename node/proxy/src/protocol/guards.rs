@@ -1,5 +1,7 @@
 //! What guards ask of a protocol.
 
+use octelium_actors::router::EffectiveConfig;
+
 use super::Protocol;
 use crate::{
     guard::{Guards, Record},
@@ -37,8 +39,27 @@ impl Protocol {
 
     /// Applies the guards' patterns to the upstream's error messages that the call has kept.
     pub(crate) fn hide_messages(&self, guards: &Guards) {
-        if let Self::Llm(call) = self {
-            llm::guards::hide_messages(guards, call);
+        match self {
+            Self::Llm(call) => llm::guards::hide_messages(guards, call),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) => {}
         }
+    }
+
+    /// Whether a stream that a guard denies ends as a filtered response, and not with an error.
+    pub(crate) fn cuts_off_denied_stream(&self) -> bool {
+        match self {
+            Self::Llm(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+        }
+    }
+
+    /// Whether `config` has a guard for its requests.
+    pub(crate) fn guards_request(&self, config: &EffectiveConfig) -> bool {
+        let guards = match self {
+            Self::Llm(_) => config.models.as_ref().map(|models| &models.guards),
+            Self::Mcp(_) => config.servers.as_ref().map(|servers| &servers.guards),
+            Self::Http | Self::Grpc(_) => None,
+        };
+        guards.is_some_and(|guards| guards.iter().any(|guard| guard.on_request))
     }
 }

@@ -28,6 +28,24 @@ pub(crate) static INSTRUMENTS: [&octelium_telemetry::metrics::Instrument; 6] = [
     &mcp::telemetry::SENT,
 ];
 
+impl Protocol {
+    /// Whether every 4xx of the upstream counts as a failed call.
+    pub(crate) fn fails_with_4xx(&self) -> bool {
+        match self {
+            Self::Llm(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+        }
+    }
+
+    /// Whether its requests may have a [`called_tool`].
+    pub(crate) fn calls_tools(&self) -> bool {
+        match self {
+            Self::Mcp(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+        }
+    }
+}
+
 /// Writes `entry.info` of a record.
 #[inline]
 pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
@@ -57,23 +75,30 @@ pub(crate) fn shared_item(request: &Request) -> Cow<'_, str> {
 /// Records the protocol's own metrics.
 #[inline]
 pub(crate) fn measure(recorder: &Recorder, finished: &Finished<'_>) {
-    if let Some(call) = finished.exchange.request.protocol.llm() {
-        llm::telemetry::measure(recorder, finished, call);
-    }
-    if let Some(operation) = mcp::telemetry::Operation::of(finished) {
-        operation.measure(recorder, finished);
+    match &finished.exchange.request.protocol {
+        Protocol::Llm(call) => llm::telemetry::measure(recorder, finished, call),
+        Protocol::Mcp(_) => {
+            if let Some(operation) = mcp::telemetry::Operation::of(finished) {
+                operation.measure(recorder, finished);
+            }
+        }
+        Protocol::Http | Protocol::Grpc(_) => {}
     }
 }
 
 /// The tool that a request with this `ending` has called, if any.
 pub(crate) fn called_tool(protocol: &Protocol, ending: Ending, is_complete: bool) -> Option<CalledTool> {
-    mcp::telemetry::called_tool(protocol.mcp()?, ending, is_complete)
+    match protocol {
+        Protocol::Mcp(call) => mcp::telemetry::called_tool(call, ending, is_complete),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => None,
+    }
 }
 
 /// Adds the protocol's own to a span.
 pub(crate) fn attributes(out: &mut Attributes<'_>, protocol: &Protocol) {
-    if let Protocol::Mcp(call) = protocol {
-        mcp::telemetry::attributes(out, call);
+    match protocol {
+        Protocol::Mcp(call) => mcp::telemetry::attributes(out, call),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
     }
 }
 
@@ -108,11 +133,14 @@ impl<'a> Spans<'a> {
         transport: impl FnOnce(&mut Attributes<'_>),
     ) -> bool {
         let protocol = &self.finished.exchange.request.protocol;
-        if let Protocol::Llm(call) = protocol {
-            llm::telemetry::write_span(buffer, span, end, self.finished, call, step, transport);
-            return true;
-        }
-        let Some(operation) = &self.operation else { return false };
+        let operation = match protocol {
+            Protocol::Llm(call) => {
+                llm::telemetry::write_span(buffer, span, end, self.finished, call, step, transport);
+                return true;
+            }
+            Protocol::Mcp(_) if let Some(operation) = &self.operation => operation,
+            Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) => return false,
+        };
         // The last attempt goes on after the head, until its response.
         let is_last =
             self.finished.steps[step + 1..].iter().all(|later| !matches!(later.operation, Operation::Attempt(_)));

@@ -1,4 +1,4 @@
-//! What policies, shadows and approvals ask of a protocol.
+//! What policies, shadows, approvals and OpenAPI documents ask of a protocol.
 
 use std::sync::Arc;
 
@@ -12,7 +12,10 @@ impl Protocol {
     /// Where a request notes its tokens of rate limits, if it may get them back.
     #[inline]
     pub(crate) fn receipts(&self) -> Option<&crate::plugins::Receipts> {
-        Some(&self.llm()?.rate_limits)
+        match self {
+            Self::Llm(call) => Some(&call.rate_limits),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) => None,
+        }
     }
 
     /// A member of `ctx.request.llm`.
@@ -27,16 +30,17 @@ impl Protocol {
 
     /// Frees a prompt's texts. They are made again if a rule reads them.
     pub(crate) fn drop_texts(&self) {
-        if let Self::Llm(call) = self {
-            call.drop_texts();
+        match self {
+            Self::Llm(call) => call.drop_texts(),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) => {}
         }
     }
 
     /// Runs `look` with what is known of a called tool without asking its server.
     pub(crate) fn with_kept_tool<T>(&self, look: impl FnOnce() -> T) -> T {
-        match self.mcp() {
-            Some(call) => mcp::target::with_kept_tool(call, look),
-            None => look(),
+        match self {
+            Self::Mcp(call) => mcp::target::with_kept_tool(call, look),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => look(),
         }
     }
 
@@ -52,7 +56,10 @@ impl Protocol {
 
     /// Says what a person approves, and names it in `shown` if it is a message.
     pub(crate) fn describe(&self, shown: &mut approval::Call) -> Result<Subject, Rejection> {
-        let Self::Mcp(call) = self else { return Ok(Subject::Request) };
+        let call = match self {
+            Self::Mcp(call) => call,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => return Ok(Subject::Request),
+        };
         let Some(content) = mcp::approval::describe(call, shown)? else { return Ok(Subject::LaterRequest) };
         shown.mcp_service = shown.service.clone();
         Ok(Subject::Message { content, patience: mcp::approval::patience(call) })
@@ -60,6 +67,52 @@ impl Protocol {
 
     /// The name of the MCP server that the request is for.
     pub(crate) fn server(&self) -> Option<Arc<str>> {
-        mcp::approval::server(self.mcp()?)
+        match self {
+            Self::Mcp(call) => mcp::approval::server(call),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => None,
+        }
+    }
+
+    /// Whether an approver doesn't see the header of this name.
+    pub(crate) fn hides_from_approver(&self, name: &str) -> bool {
+        match self {
+            // They repeat arguments, with all that guards remove from these.
+            Self::Mcp(_) => name.starts_with("mcp-param-"),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+        }
+    }
+
+    /// Whether the repeat of an approved request is sent with the approved body, and not its own.
+    pub(crate) fn restores_approved_body(&self) -> bool {
+        match self {
+            // The approved headers may have a boundary, a checksum or a signature of these bytes.
+            Self::Http => true,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+        }
+    }
+
+    /// The headers that such a repeat keeps, since they describe its own body. A final `-` makes a name a prefix.
+    pub(crate) fn headers_of_repeat(&self) -> &'static [&'static str] {
+        match self {
+            Self::Llm(_) => &["content-type"],
+            Self::Mcp(_) => &["content-type", "mcp-"],
+            Self::Http | Self::Grpc(_) => &[],
+        }
+    }
+
+    /// Whether it chooses its upstream as it is read, so that a second decision can't change that.
+    pub(crate) fn chooses_upstream_early(&self) -> bool {
+        match self {
+            Self::Mcp(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+        }
+    }
+
+    /// Whether the Service's OpenAPI document applies to it.
+    pub(crate) fn follows_openapi(&self) -> bool {
+        match self {
+            Self::Http => true,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+        }
     }
 }

@@ -11,7 +11,6 @@ use crate::{
     decision::authorize,
     exchange::Exchange,
     identity::browser,
-    protocol::Protocol,
     respond::{Code, ErrorFormat},
 };
 
@@ -32,8 +31,8 @@ pub(crate) async fn replace(proxy: &Proxy, exchange: &mut Exchange, routes: &Rou
     let Exchange { request, outcome, .. } = &*exchange;
     let Some(route) = request.route.clone() else { return };
     let (status, code) = (response.status, outcome.rejection.as_ref().map(|rejection| rejection.code));
-    // The clients of other protocols read their errors, and the target of a log-in has its ticket.
-    let is_exempt = !matches!(request.protocol, Protocol::Http)
+    // Connect's clients read their errors, and the target of a log-in has its ticket.
+    let is_exempt = !request.protocol.takes_error_pages()
         || matches!(request.error_format, ErrorFormat::Connect(_))
         || browser::reserved_name(request).is_some()
         || matches!(code, Some(Code::Misdirected | Code::LoopDetected));

@@ -173,8 +173,7 @@ impl Forwarder {
                 let cause = "the proxy answered 407: put a valid user and password into forwardProxy";
                 return Err(Rejection::new(Code::UpstreamUnreachable, cause));
             }
-            exchange.outcome.asks_for_caller = exchange.request.protocol.is_mcp()
-                && response.headers.get(octelium_mcp::headers::CALLER) == Some(b"required");
+            exchange.outcome.asks_for_caller = exchange.request.protocol.asks_for_caller(&response.headers);
             if self.access_log.is_on() {
                 let secret = credential.as_ref().and_then(|credential| credential.sent());
                 exchange.outcome.upstream_id =

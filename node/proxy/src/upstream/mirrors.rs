@@ -24,7 +24,6 @@ use crate::{
     Proxy, RouteContext,
     exchange::Exchange,
     inbound::body,
-    protocol::Protocol,
     respond::{self, Rejection},
     share::{Holding, Owner, Pool},
     tap::tap,
@@ -151,7 +150,7 @@ impl Duplicate {
         }
         // The copy may outlive the request, and must hold nothing that others wait for.
         (request.buffered, request.body_map, request.reservation) = (None, None, None);
-        request.protocol = original.request.protocol.grpc().map_or(Protocol::Http, Protocol::Grpc);
+        request.protocol = original.request.protocol.for_mirror();
         Ok(())
     }
 

@@ -72,7 +72,7 @@ async fn describe_http(exchange: &mut Exchange, call: &mut Call) -> Result<Bytes
         let summary = &operation.summary[..operation.summary.floor_char_boundary(256)];
         (call.operation, call.summary) = (operation.id.to_string(), summary.to_owned());
     }
-    if let Some(prompt) = request.buffered.clone().filter(|_| request.protocol.is_llm()) {
+    if let Some(prompt) = request.buffered.clone().filter(|_| request.protocol.has_fixed_body()) {
         return Ok(prompt);
     }
     let body = match is_aws_chunked(request) {
@@ -115,7 +115,7 @@ fn with_destination<'a>(exchange: &'a Exchange, route: &Route) -> Vec<(&'a [u8],
 fn can_restore(Exchange { request, outcome, .. }: &Exchange, route: &Route) -> bool {
     let is_edited = !outcome.effects.edits.is_empty() && route.pre_auth.iter().any(Plugin::sees_headers);
     let is_written = outcome.config.as_ref().is_some_and(|config| route.configs().any(|own| Arc::ptr_eq(own, config)));
-    !is_edited && (is_written || !request.protocol.is_mcp())
+    !is_edited && (is_written || !request.protocol.chooses_upstream_early())
 }
 
 /// The media type, and then its parameters.

@@ -69,8 +69,7 @@ pub(super) fn significant(request: &Request) -> Vec<(&[u8], &[u8])> {
 /// The line that an approver sees.
 pub(super) fn shown(request: &Request, (name, value): (&[u8], &[u8])) -> Option<String> {
     let name = String::from_utf8_lossy(name);
-    // They repeat arguments, with all that guards remove from these.
-    if request.protocol.is_mcp() && name.starts_with("mcp-param-") {
+    if request.protocol.hides_from_approver(&name) {
         return None;
     }
     // Those of a tool's request are its arguments.
@@ -80,11 +79,7 @@ pub(super) fn shown(request: &Request, (name, value): (&[u8], &[u8])) -> Option<
 
 /// Tells the names that stay the repeat's own. A prompt or a message is sent as it is repeated, so what describes it stays too.
 fn is_own(request: &Request) -> impl Fn(&[u8]) -> bool + use<> {
-    let of_protocol: &[&str] = match &request.protocol {
-        protocol if protocol.is_mcp() => &["content-type", "mcp-"],
-        protocol if protocol.is_llm() => &["content-type"],
-        _ => &[],
-    };
+    let of_protocol = request.protocol.headers_of_repeat();
     move |name| is_among(name, OF_TRANSPORT) || is_among(name, of_protocol)
 }
 

@@ -15,6 +15,7 @@ use crate::{
     Now, Proxy,
     decision::{context::RequestContext, in_flight},
     exchange::Exchange,
+    protocol::service,
 };
 
 /// The shadow rules that could change a decision.
@@ -87,7 +88,7 @@ impl Rules {
             // A real rule would have the server asked for them.
             Reason::PolicyMatch { rule, error: Some(EvalError::Unread) }
             | Reason::NoPolicyMatch { failure: Some((rule, EvalError::Unread)) }
-                if rule.is_shadow && route.mcp.is_some() =>
+                if rule.is_shadow && service::asks_upstream_for_rules(route) =>
             {
                 let cause =
                     format!("the rule `{}` reads a tool's annotations or arguments, which weren't at hand", rule.name);

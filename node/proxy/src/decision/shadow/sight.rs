@@ -48,7 +48,7 @@ impl Sight {
     ) -> Self {
         let reserver = Reserver::spare(shadows.owner());
         let body = (reads.body || reads.body_map).then(|| {
-            match request.buffered.clone().filter(|_| request.protocol.is_llm()) {
+            match request.buffered.clone().filter(|_| request.protocol.has_fixed_body()) {
                 // Real expressions share the texts that are made of it, so it stays as it came.
                 Some(prompt) => (Body::full(prompt), Ok(None)),
                 None if body.is_end() => (Body::empty(), Ok(None)),

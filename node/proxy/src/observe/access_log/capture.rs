@@ -18,7 +18,6 @@ use serde_json::{Map, Value};
 use super::members::Members;
 use crate::{
     exchange::Exchange,
-    protocol::Protocol,
     share::{Holding, Owner, Pool},
     tap::tap,
 };
@@ -102,12 +101,7 @@ impl Capture {
             Some(UpstreamAuth::Custom { header, .. }) => Some(header.clone()),
             _ => None,
         };
-        let guards = match &request.protocol {
-            Protocol::Llm(_) => config.models.as_ref().map(|models| &models.guards),
-            Protocol::Mcp(_) => config.servers.as_ref().map(|servers| &servers.guards),
-            Protocol::Http | Protocol::Grpc(_) => None,
-        };
-        let is_guarded = guards.is_some_and(|guards| guards.iter().any(|guard| guard.on_request));
+        let is_guarded = request.protocol.guards_request(config);
         let mut capture = Self {
             is_guarded,
             visibility: visibility.clone(),

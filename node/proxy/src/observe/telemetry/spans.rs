@@ -22,7 +22,11 @@ use super::{
     timeline::{Ending, Operation},
     unix_nanos,
 };
-use crate::{grpc, protocol::observe, upstream::forward};
+use crate::{
+    grpc,
+    protocol::{observe, service},
+    upstream::forward,
+};
 
 /// Whether the exchange is sampled, or was denied, failed or slow.
 pub(super) fn are_wanted(finished: &Finished<'_>, slow: Duration) -> bool {
@@ -38,7 +42,7 @@ pub(super) fn are_wanted(finished: &Finished<'_>, slow: Duration) -> bool {
 pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bool) {
     let request = &finished.exchange.request;
     // Spans with prompts are large, and must not push the others out of a full queue.
-    let is_excess = is_excess || request.route.iter().flat_map(|route| &route.llm).any(|llm| llm.exports_content);
+    let is_excess = is_excess || request.route.as_deref().is_some_and(service::exports_content);
     let (trace, started) = (&request.trace, unix_nanos(request.started));
     let at = |offset: Duration| started + offset.as_nanos() as u64;
     let of_protocol = observe::Spans::of(finished);

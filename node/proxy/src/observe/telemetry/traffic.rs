@@ -15,7 +15,7 @@ use crate::{
     Now,
     exchange::Exchange,
     grpc,
-    protocol::{Protocol, observe},
+    protocol::{Protocol, observe, service},
     respond::Code,
     response_guard::ResponseSummary,
 };
@@ -65,7 +65,7 @@ impl Verdict {
             code: exchange.outcome.rejection.as_ref().map(|rejection| rejection.code),
             status: response.status.unwrap_or_default(),
             grpc_status: response.grpc_status.as_ref().map_or(0, |status| status.code),
-            is_model: exchange.request.protocol.is_llm(),
+            is_model: exchange.request.protocol.fails_with_4xx(),
             is_ended_by_plugin: exchange.outcome.effects.ended_by.is_some(),
         };
         match (Outcome::of(facts).ending(), facts.code) {
@@ -100,8 +100,7 @@ fn failed_caller(exchange: &Exchange, route: Option<&Route>, response: &Response
     let is_of_upstream = code.is_none_or(|code| code.text().starts_with("UPSTREAM_"));
     let has_grpc_fault = response.grpc_status.as_ref().is_some_and(|status| grpc::status::is_server_error(status.code));
     match (code, response.status) {
-        // The targets of models are judged one by one.
-        _ if is_of_upstream && route.is_some_and(|route| route.llm.is_some()) => 0,
+        _ if is_of_upstream && route.is_some_and(service::judges_each_target) => 0,
         // An upstream that limits its callers works as it should, which is no event.
         (None, Some(..500)) if !has_grpc_fault => 0,
         (None, Some(502 | 503)) => Row::ANYBODY,
@@ -160,7 +159,7 @@ impl Counter {
     #[inline]
     pub fn ended(&self, exchange: &mut Exchange, response: &ResponseSummary, stopwatch: &Stopwatch) {
         let (verdict, route) = (Verdict::of(exchange, response), exchange.request.route.take());
-        match (&route, exchange.request.protocol.is_mcp()) {
+        match (&route, exchange.request.protocol.calls_tools()) {
             // The gateway's own pages.
             (None, _) if exchange.outcome.rejection.is_none() => return,
             (Some(route), true) => {

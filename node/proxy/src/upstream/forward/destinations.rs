@@ -116,7 +116,7 @@ impl Forwarder {
             let reparsed = reads.body_map.then(|| body::reparse_map(&exchange.request).ok().flatten()).flatten();
             let context = RequestContext::new(&exchange.request, None).with_body_map(reparsed.as_ref());
             let is_allowed = |serving: &Serving| {
-                let is_own = exchange.outcome.is_background && exchange.request.protocol.is_mcp();
+                let is_own = exchange.outcome.is_background && exchange.request.protocol.has_own_background_requests();
                 let allows = if is_own { authorize::could_allow_upstream } else { authorize::allows_upstream };
                 allows(exchange.session(), route, &context, &serving.session, now.unix_nanos)
             };

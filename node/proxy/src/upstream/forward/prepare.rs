@@ -90,7 +90,7 @@ impl Forwarder {
             && !retries;
         // `TE` is a hop-by-hop header, but gRPC servers require `TE: trailers`.
         let takes_trailers = upstream.is_http2
-            && (exchange.request.protocol.grpc().is_some() || headers.get_one("te") == Some(b"trailers"));
+            && (exchange.request.protocol.needs_trailers() || headers.get_one("te") == Some(b"trailers"));
         if let Some(call) = exchange.request.protocol.grpc() {
             call.set_upstream_headers(&mut headers);
         }
