@@ -1,5 +1,5 @@
-//! One request, one straight line: the only place that knows the order of the stages. For a prompt, it goes on in
-//! `llm/stages.rs`.
+//! One request, one straight line: the only place that knows the order of the stages. [`run`] has those of the request, and
+//! [`complete`] those of the response. For a prompt, the line goes on in `llm/stages.rs`.
 
 use std::{
     ops::ControlFlow::{self, Break, Continue},
@@ -14,7 +14,7 @@ use octelium_actors::{
     router::{Access, EffectiveConfig, Route, Routes, direct::Direct},
 };
 use octelium_api::user::Approval;
-use octelium_http::{Body, Request, Response, memory::Pressure};
+use octelium_http::{Body, Headers, Request, Response, memory::Pressure};
 use octelium_http1::{Handler, MalformedRequest};
 use octelium_plugins::{Plugin, Selected};
 use octelium_policy::Reads;
@@ -28,7 +28,7 @@ use super::{
         context::RequestContext,
         in_flight, marks, openapi, shadow,
     },
-    exchange::Exchange,
+    exchange::{Exchange, Peer},
     identity::{browser, certificate, oauth, query_key, strip_credentials},
     inbound::{body, compress, cors, deadline::Deadline, routed, shed},
     observe::access_log::capture,
@@ -71,41 +71,8 @@ impl Handler for Connection {
             Ok(response) => response,
             Err(rejection) => refuse(&self.proxy, pending.exchange(), &routes, rejection),
         };
-        let exchange = pending.exchange();
-        if Pressure::RefuseLarge.is_reached()
-            && let Some(rejection) = shed::download(&exchange.request, &response)
-        {
-            response = refuse(&self.proxy, exchange, &routes, rejection);
-        }
-        // Both before header rules and plugins, which have the last word.
-        if error_pages::may_replace(exchange, &response) {
-            Box::pin(error_pages::replace(&self.proxy, exchange, &routes, &mut response)).await;
-        }
-        routed::set_hsts(&exchange.request, &routes, &mut response.headers);
-        let deadline = complete(&self.proxy, exchange, &mut response, &deadline).await;
-        // After the plugins, which read and store plain bodies.
-        compress::response(exchange, &mut response);
-        // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
-        // The playground's streams last as long as their calls.
-        let is_own =
-            exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
-        let deadline = if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { deadline };
-        strip_credentials::from_response(&mut response.headers);
-        // A Gateway's hosts are its routes' own, and these say whether they have `Server` and HSTS.
-        if self.peer.local_port.is_none() {
-            respond::finish(&mut response, self.peer.is_tls);
-        }
-        if let Some(route) = &exchange.request.route {
-            cors::respond(exchange, route, &mut response.headers);
-        }
-        // After all that could see, store or remove them.
-        if let Some(login) = &exchange.outcome.login {
-            login.set_headers(&exchange.request, &mut response.headers);
-        }
-        if let Some(persistence) = exchange.outcome.persistence.take() {
-            persistence.set_headers(&mut response.headers);
-        }
-        exchange.request.trace.set_response_headers(exchange.request.id, &mut response.headers);
+        let recipient = Recipient::Downstream(&self.peer);
+        let deadline = complete(&self.proxy, pending.exchange(), &routes, recipient, &mut response, &deadline).await;
         // Last, so that whatever answered or refused, the caller gets it in its protocol. The record is written when the
         // guard is dropped, at the end of the body.
         protocol::respond(pending, response, deadline)
@@ -140,7 +107,7 @@ pub(crate) async fn of_tool(
     let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
     let refusal = result.as_ref().err().cloned();
     let mut response = result.unwrap_or_else(|rejection| respond::refuse(exchange, rejection));
-    let deadline = complete(proxy, exchange, &mut response, &deadline).await;
+    let deadline = complete(proxy, exchange, routes, Recipient::Gateway, &mut response, &deadline).await;
     approval::finish(exchange);
     let approval = exchange.outcome.approval.clone();
     if refusal.is_some() {
@@ -160,7 +127,7 @@ pub(crate) async fn of_portal(
     let (deadline, exchange) = (Deadline::new(proxy.request_timeout, None), pending.exchange());
     let result = deadline.watch(pin!(run(proxy, exchange, routes, None, Now::read(), &deadline))).await;
     let mut response = result.unwrap_or_else(|rejection| refuse(proxy, exchange, routes, rejection));
-    let deadline = complete(proxy, exchange, &mut response, &deadline).await;
+    let deadline = complete(proxy, exchange, routes, Recipient::Gateway, &mut response, &deadline).await;
     let ending = playground::Ending {
         id: exchange.request.id,
         protocol: exchange.request.protocol.clone(),
@@ -170,27 +137,103 @@ pub(crate) async fn of_portal(
     (protocol::respond(pending, response, deadline), ending)
 }
 
-/// What every response and refusal passes, whatever its entrance. Returns the deadline of its body.
+/// Who reads a response.
+#[derive(Clone, Copy)]
+enum Recipient<'a> {
+    /// The other end of a connection.
+    Downstream(&'a Peer),
+    /// The gateway itself, for a tool or the portal.
+    Gateway,
+}
+
+/// Takes a response or refusal through its stages, whatever its entrance. Returns the deadline of its body.
 #[inline]
 async fn complete(
     proxy: &Proxy,
     exchange: &mut Exchange,
+    routes: &Routes,
+    recipient: Recipient<'_>,
     response: &mut Response,
     deadline: &Deadline,
 ) -> Option<Instant> {
-    let (deadline, time_limit) = deadline.get();
-    exchange.outcome.time_limit = time_limit;
-    // Drops the rest of the request's body, so that the engine knows that nobody reads it.
-    exchange.request.body = Body::empty();
+    // Before header rules and plugins, which have the last word.
+    if let Recipient::Downstream(_) = recipient {
+        shed_download(proxy, exchange, routes, response);
+        if error_pages::may_replace(exchange, response) {
+            Box::pin(error_pages::replace(proxy, exchange, routes, response)).await;
+        }
+        routed::set_hsts(&exchange.request, routes, &mut response.headers);
+    }
+
+    let deadline = end_request(exchange, deadline);
     protocol::adapt(exchange, response);
     plugins::on_response(proxy, exchange, response, deadline).await;
+
+    // After the plugins, so that records have what the caller reads.
     if proxy.access_log.is_on() {
         capture::response(exchange, response);
     }
     if let Some(recording) = protocol::recording(exchange, response) {
         recording.await;
     }
+
+    let Recipient::Downstream(peer) = recipient else { return deadline };
+    // After plugins and records, which read and store plain bodies.
+    compress::response(exchange, response);
+    let deadline = body_deadline(exchange, response, deadline);
+
+    strip_credentials::from_response(&mut response.headers);
+    // A Gateway's hosts are its routes' own, and these say whether they have `Server` and HSTS.
+    if peer.local_port.is_none() {
+        respond::finish(response, peer.is_tls);
+    }
+    if let Some(route) = &exchange.request.route {
+        cors::respond(exchange, route, &mut response.headers);
+    }
+    // After all that could see, store or remove them.
+    set_own_cookies(exchange, &mut response.headers);
+    exchange.request.trace.set_response_headers(exchange.request.id, &mut response.headers);
     deadline
+}
+
+/// Replaces a large download by a refusal while memory is short.
+#[inline]
+fn shed_download(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, response: &mut Response) {
+    if Pressure::RefuseLarge.is_reached()
+        && let Some(rejection) = shed::download(&exchange.request, response)
+    {
+        *response = refuse(proxy, exchange, routes, rejection);
+    }
+}
+
+/// Drops the rest of the request's body, so that the engine knows that nobody reads it. Returns the final deadline.
+#[inline]
+fn end_request(exchange: &mut Exchange, deadline: &Deadline) -> Option<Instant> {
+    let (deadline, time_limit) = deadline.get();
+    exchange.outcome.time_limit = time_limit;
+    exchange.request.body = Body::empty();
+    deadline
+}
+
+/// When the downstream must have read the body.
+#[inline]
+fn body_deadline(exchange: &Exchange, response: &Response, of_request: Option<Instant>) -> Option<Instant> {
+    // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
+    // The playground's streams last as long as their calls.
+    let is_own =
+        exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
+    if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { of_request }
+}
+
+/// Sets the cookies of the log-in and of session persistence, or the headers that stand in for them.
+#[inline]
+fn set_own_cookies(exchange: &mut Exchange, headers: &mut Headers) {
+    if let Some(login) = &exchange.outcome.login {
+        login.set_headers(&exchange.request, headers);
+    }
+    if let Some(persistence) = exchange.outcome.persistence.take() {
+        persistence.set_headers(headers);
+    }
 }
 
 fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection: Rejection) -> Response {
