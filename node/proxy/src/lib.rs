@@ -27,6 +27,7 @@ mod route_context;
 pub mod share;
 pub mod shutdown;
 mod tap;
+mod task;
 pub mod upstream;
 
 use std::{

@@ -27,6 +27,7 @@ use crate::{
     observe::access_log::AccessLog,
     respond::{Code, Rejection},
     share::{Holding, Owner, Pool},
+    task,
 };
 
 /// The most jobs of the process.
@@ -182,7 +183,7 @@ impl Shadows {
         }
         self.jobs.set(self.jobs.get() + 1);
         let (job, work) = (Job { shadows: self.clone(), holding }, Box::pin(work));
-        tokio::task::spawn_local(async move {
+        task::spawn_local(async move {
             let overdue = pin!(async {
                 job.shadows.ended().await;
                 sleep(GRACE).await;

@@ -26,6 +26,7 @@ use octelium_plugins::{
     compression::{self, Coding},
 };
 use octelium_policy::{Reads, Value};
+use tokio::runtime::Handle;
 
 pub(crate) use self::limit::limit;
 use super::{admission::AddressUsage, form_body, json_body};
@@ -34,6 +35,7 @@ use crate::{
     exchange::{self, Exchange},
     respond::{Code, Rejection},
     share::{self, Holding, Owner, Pool},
+    task,
     upstream::sigv4,
 };
 
@@ -456,7 +458,7 @@ pub async fn offload_work<T: Send + 'static>(
         return Ok(work());
     }
     let turn = (share::turn(owner).await, OFFLOADED.with(Arc::clone));
-    let working = tokio::task::spawn_blocking(move || {
+    let working = task::spawn_blocking(&Handle::current(), move || {
         let _turn = turn;
         work()
     });

@@ -16,7 +16,10 @@ use super::{
     client::Outgoing,
     reply::{Incoming, Reply, malformed},
 };
-use crate::respond::{Code, Rejection};
+use crate::{
+    respond::{Code, Rejection},
+    task,
+};
 
 /// The time limit for a message that needs no response.
 const TELL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -165,7 +168,7 @@ impl Client {
     pub(super) fn detach(self: Rc<Self>, work: impl AsyncFnOnce(&Rc<Self>) + 'static) {
         // When a worker stops, its requests are dropped outside of its runtime.
         if tokio::runtime::Handle::try_current().is_ok() {
-            tokio::task::spawn_local(async move { work(&self).await });
+            task::spawn_local(async move { work(&self).await });
         }
     }
 

@@ -16,6 +16,7 @@ use octelium_http::{
 use octelium_plugins::basic_auth::Credentials;
 use octelium_policy::BoundedMap;
 use tokio::{
+    runtime::Handle,
     sync::Semaphore,
     time::{Instant, timeout_at},
 };
@@ -24,6 +25,7 @@ use zeroize::Zeroizing;
 use crate::{
     RouteContext,
     share::{self, Owner},
+    task,
 };
 
 const VERIFIED_MAX: usize = 4096;
@@ -91,7 +93,7 @@ pub(super) async fn check(
     let file = cx.proxy.forwarder.secrets.open(secret, stored).map_err(|_| unusable("can't be opened"))?;
     let password = hmac::sign(&KEY, &credentials.password);
     // The job holds the permits, since it goes on when the caller leaves.
-    let hashing = tokio::task::spawn_blocking(move || {
+    let hashing = task::spawn_blocking(&Handle::current(), move || {
         let (_thread, file) = (thread, Zeroizing::new(text::plain(file.to_vec())));
         (credentials.are_in(&String::from_utf8_lossy(&file)), turn)
     });

@@ -13,6 +13,7 @@ use crate::{
     exchange::{Exchange, Outcome},
     pipeline,
     respond::{self, Rejection},
+    task,
     upstream::header_rules,
 };
 
@@ -80,7 +81,7 @@ pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, bo
         ..Exchange::child(host.request.copy(), host.caller.cloned())
     };
     exchange.guard = Some(proxy.in_flight.enter(&exchange, &route));
-    tokio::task::spawn_local(async move {
+    task::spawn_local(async move {
         let fetching = Box::pin(async {
             let cx = RouteContext { proxy: &proxy, route: &route, routes: &routes };
             let Some(mut response) = send(cx, &mut exchange, rank).await? else { return Ok(()) };

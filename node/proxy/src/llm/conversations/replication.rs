@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use octelium_consensus::{Freshness, Member, Replica};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::sealed::{self, Hash, hash};
@@ -18,6 +19,7 @@ use super::{
     store::{Clock, Store},
     wire::{Record, Reply, Request},
 };
+use crate::task;
 
 /// How many other nodes get a copy.
 pub(super) const COPIES: usize = 2;
@@ -137,7 +139,7 @@ impl Conversations {
                 let reply = this.ask(&peer, &added).await?;
                 if reply.lacks_base { this.ask(&peer, &whole).await } else { Some(reply) }
             };
-            calls.spawn_on(copying, &self.runtime);
+            calls.spawn_on(copying.boxed(), &self.runtime);
         }
         self.put_beside(owner, whole, calls, COPIES).await
     }
@@ -161,7 +163,7 @@ impl Conversations {
         enough: usize,
     ) -> bool {
         let this = self.clone();
-        calls.spawn_on(async move { this.ask_here(request).await }, &self.runtime);
+        calls.spawn_on(async move { this.ask_here(request).await }.boxed(), &self.runtime);
         let (all, mut stored) = (calls.len(), 0);
         let patience = |stored| if stored < enough { DISK_TIMEOUT } else { HEDGE_DELAY };
         while let Ok(Some(reply)) = timeout(patience(stored), calls.join_next()).await {
@@ -248,7 +250,7 @@ impl Conversations {
 
     fn spawn(self: &Arc<Self>, calls: &mut JoinSet<Option<Reply>>, peer: Member, request: Request) {
         let this = self.clone();
-        calls.spawn_on(async move { this.ask(&peer, &request).await }, &self.runtime);
+        calls.spawn_on(async move { this.ask(&peer, &request).await }.boxed(), &self.runtime);
     }
 
     /// It must be called on the control runtime.
@@ -270,7 +272,7 @@ impl Conversations {
     ) -> Option<T> {
         let permit = self.own_threads.of(&owner).clone().acquire_owned().await.ok()?;
         let store = self.store.clone();
-        let working = self.runtime.spawn_blocking(move || {
+        let working = task::spawn_blocking(&self.runtime, move || {
             let _permit = permit;
             work(&store)
         });

@@ -37,6 +37,7 @@ use crate::{
     },
     plugins,
     respond::{Code, Rejection},
+    task,
 };
 
 /// The pause before spare is recalled again, or a write is repeated.
@@ -263,7 +264,7 @@ impl Reservation {
             self.holds.drain(..).for_each(|hold| hold.settle(0));
         }
         let (proxy, key, began) = (self.proxy.clone(), mem::take(&mut self.key), Instant::now());
-        tokio::task::spawn_local(async move {
+        task::spawn_local(async move {
             let plan = |state: &State| ending.writes(&proxy, state, &key);
             while proxy.records.change(plan).await.is_err() && began.elapsed() < CREATION_TIMEOUT {
                 sleep(AGAIN_AFTER).await;

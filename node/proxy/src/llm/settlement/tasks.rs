@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use octelium_actors::stored::Pending;
 use octelium_api::Kind;
 use octelium_consensus::{Change, State, state::keyspace::PENDING_BATCHES};
@@ -47,7 +48,7 @@ impl Tasks {
         let replica = self.proxy.records.replica.clone();
         let (mut feed, mut was_leader) = (replica.watch(), false);
         let mut seen = feed.borrow_and_update().clone();
-        self.running.spawn_local(sweep::run(self.proxy.clone(), self.sweeper.clone()));
+        self.running.spawn_local(sweep::run(self.proxy.clone(), self.sweeper.clone()).boxed_local());
         seen.key_names(PENDING_BATCHES).for_each(|key| self.start_or_wake(&seen, key));
         loop {
             tokio::select! {
@@ -94,6 +95,6 @@ impl Tasks {
         let slots = self.slots.entry((origin.service, origin.config)).or_default().clone();
         let (poller, key) = (Poller::new(self.proxy.clone(), slots), key.to_owned());
         let wake = self.pollers.entry(key.clone()).or_default().clone();
-        self.running.spawn_local(async move { poller.run(&key, &wake).await });
+        self.running.spawn_local(async move { poller.run(&key, &wake).await }.boxed_local());
     }
 }

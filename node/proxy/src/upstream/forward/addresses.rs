@@ -8,6 +8,7 @@ use tokio::{
 };
 
 use super::{buffers, tcp};
+use crate::task;
 
 /// The pause before each probe of an avoided address, and the probe's timeout.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
@@ -64,7 +65,7 @@ impl Addresses {
             };
             *wanted_at = Instant::now();
             if !std::mem::replace(has_probe, true) {
-                tokio::task::spawn_local(self.clone().probe(*address, *probe_at));
+                task::spawn_local(self.clone().probe(*address, *probe_at));
             }
         }
         usable.sort_unstable();

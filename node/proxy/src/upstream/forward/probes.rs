@@ -206,7 +206,8 @@ impl Prober {
         });
         let of_owner = self.running_by_owner.entry(owner(route).to_owned());
         let of_owner = of_owner.or_insert_with(|| Rc::new(Semaphore::new(OWNER_RUNNING_MAX))).clone();
-        let task = self.tasks.spawn_local(target.clone().watch(self.proxy.clone(), [of_owner, self.running.clone()]));
+        let watching = target.clone().watch(self.proxy.clone(), [of_owner, self.running.clone()]);
+        let task = self.tasks.spawn_local(watching.boxed_local());
         self.targets.insert(key, (target, task));
     }
 }

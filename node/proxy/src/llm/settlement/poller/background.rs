@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{Method, StatusCode};
 use octelium_actors::stored::Pending;
 use octelium_llm::{Endpoint, Reading, json::Json};
@@ -13,6 +14,7 @@ use super::{Batch, Error, FAILURES_MIN, Poller, Provider, Tally, age, lost};
 use crate::{
     Proxy,
     llm::{settlement::provider::TIMEOUT, stored::routes::ESCAPED},
+    task,
 };
 
 /// A response has its images in it.
@@ -20,12 +22,13 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// Charges the response with this record on any node, unless the leader comes first. After a failure, the leader goes on polling.
 pub(in crate::llm) fn charge_response(proxy: Rc<Proxy>, key: String, reading: Reading) {
-    tokio::task::spawn_local(async move {
+    let charging = async move {
         proxy.records.newest().await.ok()?;
         let mut poller = Poller::new(proxy, Rc::default());
         let pending = poller.refresh(&key)?;
         poller.charge(poller.provider.as_ref()?, &pending, reading).await.ok()
-    });
+    };
+    task::spawn_local(charging.map(drop));
 }
 
 fn has_ended(response: &[u8]) -> bool {
