@@ -81,6 +81,7 @@ pub(crate) struct Permission {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     reason: &'static str,
+    is_unserved: bool,
     /// An annotation, a field, a host or a path.
     pub subject: String,
     /// What is the matter, and what to do.
@@ -94,7 +95,11 @@ impl Finding {
     }
 
     fn new(reason: &'static str, subject: &str, text: impl Into<String>) -> Self {
-        Self { reason, subject: subject.to_owned(), text: text.into() }
+        Self { reason, is_unserved: false, subject: subject.to_owned(), text: text.into() }
+    }
+
+    fn unserved(reason: &'static str, subject: &str, text: impl Into<String>) -> Self {
+        Self { is_unserved: true, ..Self::new(reason, subject, text) }
     }
 
     /// Whether it closes the whole Ingress.
@@ -104,7 +109,7 @@ impl Finding {
 
     /// Whether a path or a host isn't served at all.
     pub fn is_unserved(&self) -> bool {
-        self.reason == "HostNotAllowed" || self.text.starts_with("not served:")
+        self.is_unserved
     }
 
     fn message(&self) -> String {
@@ -113,7 +118,7 @@ impl Finding {
 
     fn of(event: &Event) -> Self {
         let (subject, text) = event.message.split_once(": ").unwrap_or(("", &event.message));
-        Self::new(event.reason, subject, text)
+        Self { is_unserved: event.is_unserved, ..Self::new(event.reason, subject, text) }
     }
 }
 
@@ -133,7 +138,7 @@ pub(crate) fn translate(cx: &Context<'_>, object: &Object, ingress: &Ingress) ->
         if !name.is_empty()
             && let Some(refusal) = cx.host_refusal(member.namespace(), name)
         {
-            builder.findings.push(Finding::new("HostNotAllowed", name, refusal));
+            builder.findings.push(Finding::unserved("HostNotAllowed", name, refusal));
             continue;
         }
         let host = Host::read(cx, &classes, name);
@@ -221,12 +226,13 @@ fn events(mut findings: Vec<Finding>, is_refused: bool) -> Vec<Event> {
     for finding in &findings {
         let message = finding.message();
         if events.len() < EVENTS_MAX && events.iter().all(|event: &Event| event.message != message) {
-            events.push(Event::warning(finding.reason, message));
+            events.push(Event { is_unserved: finding.is_unserved, ..Event::warning(finding.reason, message) });
         }
     }
     // Otherwise an old warning would stay the last word on an Ingress that was put right.
     if events.is_empty() && !is_refused {
-        events.push(Event { is_warning: false, reason: "Accepted", message: "all its rules are served".into() });
+        let message = "all its rules are served".to_owned();
+        events.push(Event { is_warning: false, reason: "Accepted", message, is_unserved: false });
     }
     events
 }

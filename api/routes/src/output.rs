@@ -43,6 +43,8 @@ pub struct Event {
     pub reason: &'static str,
     /// A sentence.
     pub message: String,
+    /// Whether it says that a path or a host of an Ingress isn't served at all.
+    pub(crate) is_unserved: bool,
 }
 
 impl Event {
@@ -52,7 +54,7 @@ impl Event {
     }
 
     pub(crate) fn warning(reason: &'static str, message: String) -> Self {
-        Self { is_warning: true, reason, message }
+        Self { is_warning: true, reason, message, is_unserved: false }
     }
 }
 

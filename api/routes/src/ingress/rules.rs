@@ -110,7 +110,7 @@ impl<'a> Builder<'a> {
         for (at, &claim) in claims.iter().enumerate().filter(|(_, claim)| claim.member.is(member)) {
             if let Some(holder) = host.holder(claim, &claims[..at]) {
                 let text = format!("not served: {} was there first", holder.object.key);
-                self.findings.push(Finding::new("PathTaken", &claim.path.subject(), text));
+                self.findings.push(Finding::unserved("PathTaken", &claim.path.subject(), text));
                 continue;
             }
             if claim.pattern != Pattern::of(claim.path, false) && !is_regex_its_own {
@@ -265,7 +265,7 @@ impl<'a> Builder<'a> {
     }
 
     fn backend_finding(&self, path: &Path) -> Option<Finding> {
-        let unsupported = |text: &str| Some(Finding::new("BackendNotSupported", &path.subject(), text));
+        let unsupported = |text: &str| Some(Finding::unserved("BackendNotSupported", &path.subject(), text));
         let missing = |text: String| Some(Finding::new(MISSING, &path.subject(), text));
         let Some(backend) = &path.backend else {
             return unsupported("not served: the backend needs `service` with a name and a port");

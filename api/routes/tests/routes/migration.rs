@@ -46,6 +46,18 @@ fn a_class_has_the_controllers_settings_and_only_the_permissions_of_its_ingresse
 }
 
 #[test]
+fn a_path_is_unserved_if_it_is_taken_or_has_no_usable_backend() {
+    let is_unserved = |changes: &[(&str, &str)]| {
+        let reports = check(&changed(changes), None).reports;
+        reports.iter().flat_map(|report| &report.findings).any(|finding| finding.is_unserved())
+    };
+
+    assert!(!is_unserved(&[]));
+    assert!(is_unserved(&[("admin.example.org", "shop.example.org")]));
+    assert!(is_unserved(&[("service: {name: web, port: {number: 80}}", "resource: {kind: Bucket, name: web}")]));
+}
+
+#[test]
 fn protection_that_is_not_carried_closes_the_class_until_the_values_are_edited() {
     let edited = import(&changed(&[]), Addresses::Kept).values;
     for (from, to, cause) in [
