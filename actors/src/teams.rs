@@ -10,3 +10,4 @@ mod lent_secrets;
 pub(crate) mod users;
 
 pub use confinement::Confinement;
+pub use users::ShareRule;

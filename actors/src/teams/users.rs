@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use octelium_api::{
+    Kind,
     core::{
         Condition, InlinePolicy, condition,
         namespace::spec::team::SharedService,
@@ -18,13 +19,60 @@ use octelium_api::{
 };
 use octelium_consensus::Stored;
 use octelium_mcp::Method;
-use octelium_policy::Policy;
+use octelium_policy::{Origin, Policy};
 use serde_json::json;
 
 use crate::policies::PolicyCache;
 
 const STRONGEST: i32 = -4;
 const WEAKEST: i32 = 4;
+const POLICY_NAME: &str = "team";
+
+/// A rule that the cluster derives from a team's `sharedServices`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ShareRule {
+    /// Allows what is shared.
+    Shared,
+    /// Denies a Service that isn't shared.
+    OtherService,
+    /// Denies a model that the share doesn't list.
+    OtherModel,
+    /// Denies a tool that the share doesn't list.
+    OtherTool,
+    /// Denies an operation that the share doesn't list.
+    OtherOperation,
+}
+
+impl ShareRule {
+    /// The one that a decision or an access record names, if any.
+    pub fn of(origin: &Origin, rule_name: &str) -> Option<Self> {
+        let Origin::Inline { owner, name } = origin else { return None };
+        if owner.kind != Kind::Namespace.name() || name != POLICY_NAME {
+            return None;
+        }
+
+        let all = [Self::Shared, Self::OtherService, Self::OtherModel, Self::OtherTool, Self::OtherOperation];
+        all.into_iter().find(|rule| rule.name() == rule_name)
+    }
+
+    /// Stored access records have these names, so they can't change.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Shared => "shared",
+            Self::OtherService => "not-shared",
+            Self::OtherModel => "model-not-shared",
+            Self::OtherTool => "tool-not-shared",
+            Self::OtherOperation => "operation-not-shared",
+        }
+    }
+
+    fn when(self, condition: Condition) -> Rule {
+        match self {
+            Self::Shared => rule(self.name(), Effect::Allow, WEAKEST, condition),
+            _ => rule(self.name(), Effect::Deny, STRONGEST, condition),
+        }
+    }
+}
 
 /// For a team's own Users, and keys for one team: they reach its shares, and nothing else outside it.
 pub fn of_own(cache: &PolicyCache, namespace: Option<&Arc<Stored>>) -> Arc<Policy> {
@@ -36,14 +84,14 @@ pub fn of_own(cache: &PolicyCache, namespace: Option<&Arc<Stored>>) -> Arc<Polic
         let shared: Vec<_> = shares.iter().map(is_service).collect();
         // What they may call of the control API is up to `access::gates_then`.
         let is_at_home = cel(format!("ctx.namespace.metadata.name in {}", json!([team.name, API_NAMESPACE])));
-        let mut rules = vec![rule("not-shared", Effect::Deny, STRONGEST, none([&[is_at_home][..], &shared].concat()))];
+        let mut rules = vec![ShareRule::OtherService.when(none([&[is_at_home][..], &shared].concat()))];
         for share in shares {
-            let Some((what, is_listed)) = listed(share) else { continue };
+            let Some((denial, is_listed)) = listed(share) else { continue };
             let exceeds = all(vec![is_service(share), none(is_listed)]);
-            rules.push(rule(&format!("{what}-not-shared"), Effect::Deny, STRONGEST, exceeds));
+            rules.push(denial.when(exceeds));
         }
-        rules.extend((!shared.is_empty()).then(|| rule("shared", Effect::Allow, WEAKEST, any(shared))));
-        inline("team", rules)
+        rules.extend((!shared.is_empty()).then(|| ShareRule::Shared.when(any(shared))));
+        inline(POLICY_NAME, rules)
     })
 }
 
@@ -55,17 +103,19 @@ pub fn of_member(cache: &PolicyCache, namespace: &Stored) -> Option<Arc<Policy>>
             Some((_, is_listed)) => all(vec![is_service(share), any(is_listed)]),
             None => is_service(share),
         };
-        rule("shared", Effect::Allow, WEAKEST, condition)
+        ShareRule::Shared.when(condition)
     };
-    Some(cache.derived(&namespace.object, 1, || inline("team", team.spec.shared_services.iter().map(allow).collect())))
+    let policy = || inline(POLICY_NAME, team.spec.shared_services.iter().map(allow).collect());
+    Some(cache.derived(&namespace.object, 1, policy))
 }
 
 fn is_service(share: &SharedService) -> Condition {
     cel(format!("ctx.service.metadata.name == {}", json!(name::canonical_service(&share.name))))
 }
 
-/// What a share lists, and conditions of which one holds for each request within it. `None` if it has the whole Service.
-fn listed(share: &SharedService) -> Option<(&'static str, Vec<Condition>)> {
+/// The rule that denies what a share doesn't list, and conditions of which one holds for each request within the share.
+/// `None` if it has the whole Service.
+fn listed(share: &SharedService) -> Option<(ShareRule, Vec<Condition>)> {
     let is_among = |field: &str, patterns: &[String]| -> Vec<Condition> {
         let is = |pattern: &String| match pattern.strip_suffix('*') {
             Some(start) => cel(format!("ctx.request.{field}.startsWith({})", json!(start))),
@@ -74,15 +124,16 @@ fn listed(share: &SharedService) -> Option<(&'static str, Vec<Condition>)> {
         patterns.iter().map(is).collect()
     };
     if !share.models.is_empty() {
-        Some(("model", is_among("llm.model", &share.models)))
+        Some((ShareRule::OtherModel, is_among("llm.model", &share.models)))
     } else if !share.tools.is_empty() {
         let is_call = cel("ctx.request.mcp.method == 'tools/call'".to_owned());
         // A message without a method is a response, or opens or ends a session.
         let handshake: Vec<_> = Method::handshake_names().chain([""]).collect();
         let is_handshake = cel(format!("ctx.request.mcp.method in {}", json!(handshake)));
-        Some(("tool", vec![all(vec![is_call, any(is_among("mcp.name", &share.tools))]), is_handshake]))
+        Some((ShareRule::OtherTool, vec![all(vec![is_call, any(is_among("mcp.name", &share.tools))]), is_handshake]))
     } else {
-        (!share.operations.is_empty()).then(|| ("operation", is_among("openapi.operation", &share.operations)))
+        (!share.operations.is_empty())
+            .then(|| (ShareRule::OtherOperation, is_among("openapi.operation", &share.operations)))
     }
 }
 

@@ -101,7 +101,7 @@ impl<'a> Review<'a> {
 
     pub fn message(&self, grant: &Grant, reached: &[Reached]) -> AccessGrant {
         let services = reached.iter().map(|it| self.targets[it.target].route.reference.name.clone()).collect();
-        let Words { rule, condition } = grant.words.clone();
+        let Words { rule, condition, .. } = grant.words.clone();
         AccessGrant { services, through: grant.through.clone(), rule, condition, last_uses: Vec::new() }
     }
 
@@ -119,7 +119,7 @@ impl<'a> Review<'a> {
     fn of_anyone(&mut self, targets: &[usize]) -> Result<Vec<Grant>, Late> {
         let (caller, with_rules) = (self.reach.caller(None, None), self.own(targets, Access::AnonymousWithPolicy));
         let mut reached = self.find(&caller, Query { targets: &with_rules, ..Query::default() })?;
-        let words = Words { rule: "isAnonymous".to_owned(), condition: String::new() };
+        let words = Words { rule: "isAnonymous".to_owned(), condition: String::new(), is_abridged: false };
         let outlook = number(&mut self.words, &mut self.numbers, words);
         reached.extend(self.own(targets, Access::Anonymous).into_iter().map(|target| Reached {
             target,
@@ -134,7 +134,8 @@ impl<'a> Review<'a> {
         let reached = self.find(&caller, Query { targets: &targets, ..Query::default() })?;
         let mut grants = self.grouped("", None, reached);
         let (rule, condition) = ("their own Policies".to_owned(), "an administrator has granted it".to_owned());
-        grants.extend((!targets.is_empty()).then(|| extra("", Words { rule, condition }, &targets)));
+        grants
+            .extend((!targets.is_empty()).then(|| extra("", Words { rule, condition, is_abridged: false }, &targets)));
         Ok(grants)
     }
 
@@ -198,9 +199,9 @@ impl<'a> Review<'a> {
         let mut reached =
             self.find(&caller, Query { targets: &open, policies: &policies, limit: Some(limit), ..Query::default() })?;
         reached.retain(|it| {
-            let condition = &self.words[it.outlook].condition;
+            let words = &self.words[it.outlook];
             // What is cut off or withheld may name one too.
-            provider.is_named_in(condition) || condition.contains('…') || condition.contains("] matches")
+            provider.is_named_in(&words.condition) || words.is_abridged
         });
         grants.extend(self.grouped("its Groups", None, reached));
         Ok(grants)
@@ -248,7 +249,8 @@ impl<'a> Review<'a> {
                     (format!("{role} of team {}", team.name), format!("it {act} the team's resources"));
                 let basis =
                     compiled.state.get(Kind::Namespace, team.uid).map(|it| Basis::of(&it.object)).unwrap_or_default();
-                grants.push(Grant { basis, ..extra(through, Words { rule, condition }, &[api]) });
+                let words = Words { rule, condition, is_abridged: false };
+                grants.push(Grant { basis, ..extra(through, words, &[api]) });
             }
         }
         Ok(grants)

@@ -20,6 +20,8 @@ pub struct Words {
     pub rule: String,
     /// Empty for always.
     pub condition: String,
+    /// Whether a part of the condition is cut off, or withheld from the reader.
+    pub is_abridged: bool,
 }
 
 impl Words {
@@ -46,17 +48,26 @@ impl Writer<'_> {
         let is_named = |step: &&Step<'_>| if effect.is_some() { step.is_deciding } else { step.effect == "ALLOW" };
         let mut rules: Vec<_> = steps.iter().filter(is_named).map(|step| self.name(step)).collect();
         rules.dedup();
+
         let mut parts = Vec::new();
+        let mut is_abridged = false;
         if effect.is_none() {
-            parts.push(self.allowed().text().unwrap_or_else(|| "its rules allow the request".to_owned()));
+            let allowed = self.allowed();
+            is_abridged |= allowed.is_abridged();
+            parts.push(allowed.text().unwrap_or_else(|| "its rules allow the request".to_owned()));
         }
         for step in approvals {
             let approval = step.rule.and_then(|rule| rule.approval.as_ref()).filter(|_| self.shows(step));
             let who = approval.map_or_else(|| "a person".to_owned(), approvers).replace('`', "");
-            let when = self.matches(step).text().filter(|when| !parts.contains(when));
+            let matches = self.matches(step);
+            is_abridged |= matches.is_abridged();
+            let when = matches.text().filter(|when| !parts.contains(when));
             parts.push(format!("approved by {who}{}", when.map(|when| format!(" when {when}")).unwrap_or_default()));
         }
-        Words { rule: cut(rules.join("; "), TEXT_BYTES_MAX), condition: cut(parts.join(", and "), TEXT_BYTES_MAX) }
+
+        let condition = parts.join(", and ");
+        is_abridged |= condition.len() > TEXT_BYTES_MAX;
+        Words { rule: cut(rules.join("; "), TEXT_BYTES_MAX), condition: cut(condition, TEXT_BYTES_MAX), is_abridged }
     }
 
     /// One set of rules, the cluster's or the teams', must allow a request, and neither may deny it.
@@ -82,7 +93,9 @@ impl Writer<'_> {
             steps.fold(Formula::Always(false), |any, step| any.join(OR, holds(step)))
         };
         match holds(step).join(AND, any("IGNORE").negated().join(OR, any("ENFORCE"))) {
-            Formula::Text { .. } if !self.shows(step) => Formula::term(format!("[{}] matches", self.name(step))),
+            Formula::Text { .. } if !self.shows(step) => {
+                Formula::term(format!("[{}] matches", self.name(step))).abridged_if(true)
+            }
             Formula::Text { .. } if let Some(within) = self.within_share(step) => {
                 if step.effect == "ALLOW" {
                     within
@@ -158,8 +171,11 @@ pub fn source(condition: &Condition) -> String {
 }
 
 fn formula(condition: &Condition, bytes_max: usize) -> Formula {
-    let term =
-        |text: &str| Formula::term(cut(text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" "), bytes_max));
+    let term = |text: &str| {
+        let line = text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" ");
+        let is_cut = line.len() > bytes_max;
+        Formula::term(cut(line, bytes_max)).abridged_if(is_cut)
+    };
     let joined = |of: &[Condition], operator: &'static str| {
         of.iter().fold(Formula::Always(operator == AND), |all, one| all.join(operator, formula(one, bytes_max)))
     };
@@ -196,12 +212,25 @@ enum Formula {
     Text {
         text: String,
         operator: &'static str,
+        is_abridged: bool,
     },
 }
 
 impl Formula {
     fn term(text: String) -> Self {
-        Self::Text { operator: if text.contains("||") || text.contains('?') { "?" } else { AND }, text }
+        let operator = if text.contains("||") || text.contains('?') { "?" } else { AND };
+        Self::Text { text, operator, is_abridged: false }
+    }
+
+    fn abridged_if(mut self, lacks_a_part: bool) -> Self {
+        if let Self::Text { is_abridged, .. } = &mut self {
+            *is_abridged |= lacks_a_part;
+        }
+        self
+    }
+
+    fn is_abridged(&self) -> bool {
+        matches!(self, Self::Text { is_abridged: true, .. })
     }
 
     fn text(self) -> Option<String> {
@@ -211,13 +240,18 @@ impl Formula {
     fn negated(self) -> Self {
         match self {
             Self::Always(holds) => Self::Always(!holds),
-            Self::Text { text, operator: NOT } => Self::term(text["!(".len()..text.len() - 1].to_owned()),
-            Self::Text { text, .. } => Self::Text { text: format!("!({text})"), operator: NOT },
+            Self::Text { text, operator: NOT, is_abridged } => {
+                Self::term(text["!(".len()..text.len() - 1].to_owned()).abridged_if(is_abridged)
+            }
+            Self::Text { text, is_abridged, .. } => {
+                Self::Text { text: format!("!({text})"), operator: NOT, is_abridged }
+            }
         }
     }
 
     fn join(self, operator: &'static str, other: Self) -> Self {
         let operand = |text: String, own| if [NOT, AND, operator].contains(&own) { text } else { format!("({text})") };
+        let is_abridged = self.is_abridged() || other.is_abridged();
         match (self, other) {
             (Self::Always(holds), rest) | (rest, Self::Always(holds)) => {
                 if holds == (operator == AND) {
@@ -226,9 +260,29 @@ impl Formula {
                     Self::Always(holds)
                 }
             }
-            (Self::Text { text: left, operator: of_left }, Self::Text { text: right, operator: of_right }) => {
-                Self::Text { text: operand(left, of_left) + operator + &operand(right, of_right), operator }
+            (Self::Text { text: left, operator: of_left, .. }, Self::Text { text: right, operator: of_right, .. }) => {
+                Self::Text {
+                    text: operand(left, of_left) + operator + &operand(right, of_right),
+                    operator,
+                    is_abridged,
+                }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_formula_is_abridged_while_it_has_a_term_that_was_cut() {
+        let term = |text: &str| formula(&Condition { r#type: Some(condition::Type::Match(text.to_owned())) }, 20);
+        let whole = || term("a == '…] matches'");
+        let long = || term("'staff' in ctx.user.spec.groups");
+
+        assert!(!whole().negated().join(OR, whole()).is_abridged());
+        assert!(whole().join(AND, long()).negated().negated().is_abridged());
+        assert!(!long().join(AND, Formula::Always(false)).join(OR, whole()).is_abridged());
     }
 }

@@ -9,7 +9,7 @@ use octelium_actors::{
 };
 use octelium_api::{
     Kind,
-    control::{ExplainedRule, Explanation, explanation::Verdict},
+    control::{Explanation, explanation::Verdict},
 };
 use octelium_policy::{LlmField, McpField, OpenApiField, Request, Value};
 use prost_types::Timestamp;
@@ -22,7 +22,7 @@ use super::{
     case::deciding_ancestor,
     recorded::text,
     rights::Censor,
-    rules::{self, Rules},
+    rules::{self, DecidingRule, Rules},
     words,
 };
 use crate::{change::rights::Scope, identity::auth::scope};
@@ -33,14 +33,14 @@ impl Case {
         let (decided, mut censor) = (self.decide_here(), Censor { rights, case: self, withheld: Vec::new() });
         let mut all = Explanation { present: decided.verdict.into(), ..self.request() };
         self.add_caller(&mut all, &mut censor);
-        let rule = match &self.record {
+        let deciding = match &self.record {
             Some(record) => self.add_record(record, &mut all, &mut censor),
             None => self.add_sample(&decided, &mut all, &mut censor),
         };
         let is_asked = self.record.is_none() || words::is_of_rules(&all.reason);
         if is_asked && self.is_ruled() {
             let has_matched = matches!(all.reason.as_str(), "POLICY_MATCH" | REQUIRED | APPROVED);
-            let recorded = rule.as_ref().filter(|_| all.is_unchanged && has_matched);
+            let recorded = deciding.as_ref().map(|it| &it.rule).filter(|_| all.is_unchanged && has_matched);
             let explain =
                 self.with_context(|_, policies, context| {
                 let ancestor = deciding_ancestor(policies, context);
@@ -57,11 +57,12 @@ impl Case {
         if all.reason == "PER_RESOURCE" {
             all.set_present(Verdict::Unknown);
         }
-        words::conclude(&mut all, rule.as_ref(), self.record.as_ref());
+        words::conclude(&mut all, deciding.as_ref(), self.record.as_ref());
         call::quote_provider(&mut all);
         if rights.scope != Scope::All && self.record.as_ref().and_then(Recorded::refused_request).is_none() {
             let has_service = censor.shows("Service");
-            let foreign = rule.as_ref().filter(|rule| rule.effect != "ALLOW" && !rights.scope.has(&rule.resource));
+            let foreign =
+                deciding.as_ref().filter(|it| it.rule.effect != "ALLOW" && !rights.scope.has(&it.rule.resource));
             words::advise_team(&mut all, foreign, has_service);
         }
         let is_unruled_call = all.service == octelium_api::name::API_SERVICE && all.reason == "NO_POLICY_MATCH";
@@ -139,7 +140,7 @@ impl Case {
     }
 
     /// Returns the rule that decides, if it may be named.
-    fn add_sample(&self, decided: &Decided, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<ExplainedRule> {
+    fn add_sample(&self, decided: &Decided, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<DecidingRule> {
         let (seen, goes_on) = (&self.seen, matches!(decided.verdict, Verdict::Allowed | Verdict::NeedsApproval));
         let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| goes_on));
         all.set_verdict(decided.verdict);
@@ -179,14 +180,16 @@ impl Case {
                     .to_owned(),
             );
         }
-        let rule = decided.rule.as_ref().map(|rule| rules::named(&rule.origin, &rule.name, rule.priority));
+        let rule = decided.rule.as_ref().map(|rule| DecidingRule::new(&rule.origin, &rule.name, rule.priority));
         // A team would find the name in the record of the same request.
         let is_for_team = censor.rights.scope != Scope::All;
-        rule.filter(|rule| rule.kind.is_empty() || is_for_team || censor.shows_named(&rule.kind, &rule.resource))
+        rule.filter(|DecidingRule { rule, .. }| {
+            rule.kind.is_empty() || is_for_team || censor.shows_named(&rule.kind, &rule.resource)
+        })
     }
 
     /// Returns the rule that the record names.
-    fn add_record(&self, record: &Recorded, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<ExplainedRule> {
+    fn add_record(&self, record: &Recorded, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<DecidingRule> {
         record.add_facts(all);
         all.call = Some(call::of(record));
         let is_same_service = self.add_changes(record, all, censor);
@@ -203,8 +206,9 @@ impl Case {
         let tools = Some(record.mcp_service()).filter(|name| !name.is_empty());
         all.notes.extend(tools.map(|name| format!("A tool of Service `{name}` has made this request.")));
         let effect = if all.verdict() == Verdict::Allowed || all.reason == REQUIRED { "ALLOW" } else { "DENY" };
-        rules::of_reason(record.at("/entry/common/reason"))
-            .map(|rule| ExplainedRule { effect: effect.to_owned(), ..rule })
+        let mut deciding = rules::of_reason(record.at("/entry/common/reason"))?;
+        deciding.rule.effect = effect.to_owned();
+        Some(deciding)
     }
 
     fn upstreams(&self, config: &EffectiveConfig, model: &str) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use std::{fmt::Write, sync::Arc};
 
+use octelium_actors::teams::ShareRule;
 use octelium_api::control::{ExplainedPart, ExplainedRule, explained_rule::Outcome};
 use octelium_policy::{
     Context, Effect, EvalError, OpenApiField, Origin, Part, Policy, Reads, Step, Trace, Value, trace, trace_approvals,
@@ -23,6 +24,19 @@ pub(super) struct Rules {
     pub shown: Vec<ExplainedRule>,
     pub unknown: Vec<&'static str>,
     pub notes: Vec<String>,
+}
+
+/// The rule that decides a request.
+pub(super) struct DecidingRule {
+    pub rule: ExplainedRule,
+    /// Set if it is derived from a team's shares, and so is in no manifest.
+    pub share: Option<ShareRule>,
+}
+
+impl DecidingRule {
+    pub fn new(origin: &Origin, name: &str, priority: i32) -> Self {
+        Self { rule: named(origin, name, priority), share: ShareRule::of(origin, name) }
+    }
 }
 
 /// `recorded`: the rule that is known to have decided.
@@ -116,7 +130,7 @@ pub(super) fn owner(origin: &Origin) -> Option<(&str, &str)> {
 }
 
 /// A rule without its outcome and its parts.
-pub(super) fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule {
+fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule {
     let (kind, resource) = owner(origin).unwrap_or_default();
     let (kind, resource, name) = (kind.to_owned(), resource.to_owned(), name.to_owned());
     ExplainedRule {
@@ -129,8 +143,8 @@ pub(super) fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule
     }
 }
 
-/// The same of a `reason` in a record, if that names one.
-pub(super) fn of_reason(reason: &serde_json::Value) -> Option<ExplainedRule> {
+/// The rule that a `reason` in a record names, if any.
+pub(super) fn of_reason(reason: &serde_json::Value) -> Option<DecidingRule> {
     let rule = reason["details"].get("policyMatch").or(reason["details"].get("policyFailure"))?;
     let reference = |json: &serde_json::Value| {
         let (kind, name) = (text(&json["kind"]).to_owned(), text(&json["name"]).to_owned());
@@ -144,7 +158,9 @@ pub(super) fn of_reason(reason: &serde_json::Value) -> Option<ExplainedRule> {
         _ => Origin::BuiltIn(text(&rule["builtIn"]).to_owned()),
     };
     let priority = rule["priority"].as_i64().unwrap_or_default() as i32;
-    Some(ExplainedRule { error: text(&rule["error"]).to_owned(), ..named(&origin, text(&rule["ruleName"]), priority) })
+    let mut deciding = DecidingRule::new(&origin, text(&rule["ruleName"]), priority);
+    deciding.rule.error = text(&rule["error"]).to_owned();
+    Some(deciding)
 }
 
 fn rule(step: &Step<'_>) -> ExplainedRule {
@@ -235,5 +251,30 @@ impl Write for Bounded {
         let fitting = text.floor_char_boundary(self.bytes_max - self.text.len());
         self.text.push_str(&text[..fitting]);
         if fitting == text.len() { Ok(()) } else { Err(std::fmt::Error) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn stored_records_tell_the_rules_of_shares() {
+        for (kind, policy, rule, expected) in [
+            ("Namespace", "team", "shared", Some(ShareRule::Shared)),
+            ("Namespace", "team", "not-shared", Some(ShareRule::OtherService)),
+            ("Namespace", "team", "model-not-shared", Some(ShareRule::OtherModel)),
+            ("Namespace", "team", "tool-not-shared", Some(ShareRule::OtherTool)),
+            ("Namespace", "team", "operation-not-shared", Some(ShareRule::OtherOperation)),
+            ("Namespace", "team", "payroll-not-shared", None),
+            ("Namespace", "own", "shared", None),
+            ("Group", "team", "shared", None),
+        ] {
+            let inline = json!({"name": policy, "resourceRef": {"kind": kind, "name": "shop"}});
+            let reason = json!({"details": {"policyMatch": {"inlinePolicy": inline, "ruleName": rule}}});
+            assert_eq!(of_reason(&reason).unwrap().share, expected, "{reason}");
+        }
     }
 }

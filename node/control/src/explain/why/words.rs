@@ -1,5 +1,6 @@
 //! Says what has decided a request, and what to do about it.
 
+use octelium_actors::teams::ShareRule;
 use octelium_api::allow;
 use octelium_api::control::{
     ExplainedRule, Explanation,
@@ -11,6 +12,7 @@ use octelium_http::Code;
 use super::{
     Recorded,
     approval::{self, APPROVED, REQUIRED},
+    rules::DecidingRule,
 };
 
 /// Each gate's reason, what it means, and what opens it. `USER` and `SESSION` stand for names.
@@ -90,14 +92,16 @@ pub(super) fn is_of_rules(reason: &str) -> bool {
 pub(super) type Words = (Verdict, Cause, String, String);
 
 /// Sets the verdict, its cause, the summary and the advice. So far, the verdict is that of gates and rules.
-pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, record: Option<&Recorded>) {
+pub(super) fn conclude(all: &mut Explanation, deciding: Option<&DecidingRule>, record: Option<&Recorded>) {
+    let rule = deciding.map(|it| &it.rule);
+    let share = deciding.and_then(|it| it.share);
     let code = Code::ALL.iter().copied().find(|code| code.text() == all.code);
     let is_decided = !all.reason.is_empty() && all.verdict() == Verdict::Denied;
     let (verdict, cause, mut summary, advice) = match code {
         Some(code) if let Some(request) = record.and_then(Recorded::refused_request) => of_tool(all, code, request),
         Some(code) if let Some(words) = approval::ending(all, code, rule) => words,
         _ if all.reason == REQUIRED && (is_decided || code == Some(Code::Denied)) => approval::impossible(rule),
-        _ if is_decided => denial(all, rule),
+        _ if is_decided => denial(all, rule, share),
         Some(code) => ending(all, code, record),
         None if all.verdict() == Verdict::NeedsApproval => approval::waiting(all, rule),
         None if all.verdict() == Verdict::Unknown => {
@@ -107,7 +111,7 @@ pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, reco
         None if all.reason.is_empty() => {
             (Verdict::Unknown, Cause::None, "The request ended before it was decided.".to_owned(), String::new())
         }
-        None => passing(all, rule),
+        None => passing(all, rule, share),
     };
     match record.filter(|record| record.is_approved()).map(|record| approval::given(all, record, rule)) {
         Some(given) if verdict == Verdict::Allowed => summary = given,
@@ -119,9 +123,9 @@ pub(super) fn conclude(all: &mut Explanation, rule: Option<&ExplainedRule>, reco
 }
 
 /// Replaces advice that only others could follow. `foreign_rule`: the rule that decides, unless it is the team's.
-pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&ExplainedRule>, has_service: bool) {
+pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&DecidingRule>, has_service: bool) {
     all.advice = match (all.cause(), foreign_rule) {
-        (Cause::Policy, Some(rule)) if all.verdict() == Verdict::Denied && !is_of_sharing(rule) => {
+        (Cause::Policy, Some(DecidingRule { rule, share: None })) if all.verdict() == Verdict::Denied => {
             format!("If it should pass, ask whoever manages {}.", rule.policy)
         }
         _ if has_service => return,
@@ -131,12 +135,6 @@ pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&Explained
         }
         _ => return,
     };
-}
-
-/// Whether the cluster has derived it from a team's `sharedServices`. No manifest has such a rule.
-fn is_of_sharing(rule: &ExplainedRule) -> bool {
-    rule.policy.starts_with("the inline policy `team` of Namespace")
-        && (rule.name == "shared" || rule.name.ends_with("not-shared"))
 }
 
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
@@ -149,7 +147,7 @@ pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
     }
 }
 
-fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
+fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRule>) -> Words {
     if let Some((name, summary, advice)) = GATES.iter().find(|(name, ..)| *name == all.reason) {
         let mut advice = (*advice).to_owned();
         for (word, name) in
@@ -172,8 +170,14 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
             "The call was let in, and then refused for a resource that it names.".to_owned(),
             format!("See which rule or role is missing: `octeliumctl auth can-i VERB KIND NAME --as {}`.", all.user),
         ),
-        ("POLICY_MATCH", Some(rule)) if is_of_sharing(rule) => {
-            let (team, what) = (&rule.resource, rule.name.strip_suffix("-not-shared").unwrap_or("Service"));
+        ("POLICY_MATCH", Some(rule)) if let Some(share) = share => {
+            let team = &rule.resource;
+            let what = match share {
+                ShareRule::Shared | ShareRule::OtherService => "Service",
+                ShareRule::OtherModel => "model",
+                ShareRule::OtherTool => "tool",
+                ShareRule::OtherOperation => "operation",
+            };
             (
                 format!("The caller belongs to team `{team}`, with which this {what} isn't shared."),
                 format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),
@@ -231,7 +235,7 @@ fn not_listed(ExplainedRule { name, policy, resource, .. }: &ExplainedRule, cons
 }
 
 /// An allowed request for which the gateway has no error of its own.
-fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
+fn passing(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRule>) -> Words {
     let Explanation { plugin, status, service, .. } = all;
     let verdict = if *status >= 500 { Verdict::Failed } else { Verdict::Refused };
     if !plugin.is_empty() {
@@ -248,7 +252,7 @@ fn passing(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
         return (verdict, Cause::Upstream, summary, "Look for the request in the upstream's own log.".to_owned());
     }
     let summary = match all.reason.as_str() {
-        "POLICY_MATCH" if let Some(rule) = rule.filter(|rule| is_of_sharing(rule)) => {
+        "POLICY_MATCH" if let Some(rule) = rule.filter(|_| share.is_some()) => {
             format!("The Service is shared with team `{}`, to which the caller belongs.", rule.resource)
         }
         "POLICY_MATCH" => format!("{} allows it.", the_rule(rule)),
