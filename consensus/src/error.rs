@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
-use crate::disk_space;
+use crate::{disk_space, question::Unanswered};
 
 /// Why a replica can't start, or can't do what was asked.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +52,9 @@ pub enum Error {
     /// Only members may make this request. Nodes up to 0.4.0 recognize it by "is no member of this cluster".
     #[error("node {node:016x} is no member of this cluster: it was removed, or is yet to join")]
     NotMember { node: u64 },
+    /// This node can't answer another's question.
+    #[error("this node {0}")]
+    Unanswered(Unanswered),
     /// There is no room on the disk; nothing was written.
     #[error("{reason}")]
     Full { reason: String },

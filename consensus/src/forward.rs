@@ -99,7 +99,9 @@ impl Replica {
         let answer = match answer {
             Ok(answer) => answer,
             Err(LinkError::Unreachable { .. }) => return Err(Error::NotLeader),
-            Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. }) => return Err(Error::Unknown),
+            Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. } | LinkError::Unanswered(_)) => {
+                return Err(Error::Unknown);
+            }
         };
         let told: wire::Proposed = wire::message(&answer).map_err(|reason| Error::Failed { reason })?;
         let outcome = told.result()?;
@@ -179,7 +181,9 @@ impl Replica {
             Some(Ok(answer)) => {
                 wire::message::<wire::Proposed>(&answer).map_err(|reason| Error::Failed { reason })?.result()
             }
-            Some(Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. })) => Err(Error::Unknown),
+            Some(Err(LinkError::NoAnswer { .. } | LinkError::NotMember { .. } | LinkError::Unanswered(_))) => {
+                Err(Error::Unknown)
+            }
             Some(Err(LinkError::Unreachable { .. })) | None => Err(Error::NotLeader),
         }
     }

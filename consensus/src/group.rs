@@ -34,7 +34,7 @@ const LIVE_WITHIN: Duration = Duration::from_secs(3);
 /// Who lacks no more entries has caught up.
 const CAUGHT_UP_WITHIN: u64 = 500;
 /// A node says within this time how it is, one to which a packet has to be sent again too.
-const STATUS_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const STATUS_WITHIN: Duration = Duration::from_secs(2);
 /// A greeting is heard by then; nobody waits for its answer while others are to be greeted.
 const GREET_WITHIN: Duration = Duration::from_secs(1);
 /// The leader looks after its members this often.
@@ -240,41 +240,6 @@ impl Replica {
             matches!(answer, Some(Ok(_))).then_some(member.id)
         });
         futures_util::future::join_all(greeting).await.into_iter().flatten().collect()
-    }
-
-    /// Tells how to answer what other nodes want to know of this one beside the log: a question and its answer, at most 64 KiB
-    /// and 1 MiB, of whose meaning only those know who ask and answer.
-    pub fn inspected_by(&self, answer: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static) {
-        self.inner.inspected.set(Box::new(answer)).ok(); // once is enough
-    }
-
-    /// Answers on a blocking thread: it may take longer than Raft should wait.
-    pub(crate) async fn inspect_here(&self, question: &[u8]) -> Vec<u8> {
-        let (inner, question) = (self.inner.clone(), question.to_vec());
-        let answering = move || inner.inspected.get().map_or_else(Vec::new, |answer| answer(&question));
-        tokio::task::spawn_blocking(answering).await.unwrap_or_default()
-    }
-
-    /// Asks all members the same, but for those in `silent`; who doesn't answer at once is left out, and is there from then on.
-    pub async fn inspect(&self, question: &[u8], silent: &mut BTreeSet<u64>) -> Vec<bytes::Bytes> {
-        let members = self.known_members().into_iter().filter(|member| !silent.contains(&member.id));
-        let asking = members.map(async |member| (member.id, self.inspect_one(&member, question).await.ok()));
-        let answers = futures_util::future::join_all(asking).await;
-        silent.extend(answers.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id));
-        answers.into_iter().filter_map(|(_, answer)| answer).collect()
-    }
-
-    /// Asks one member, at the address that the group has for it.
-    ///
-    /// # Errors
-    /// Why it doesn't answer at once.
-    pub async fn inspect_one(&self, member: &Member, question: &[u8]) -> Result<bytes::Bytes, String> {
-        if member.id == self.inner.node_id {
-            return Ok(self.inspect_here(question).await.into());
-        }
-        let target = Some((member.id, BasicNode::new(&member.address)));
-        let answer = self.send(target, Method::Inspect, question.to_vec(), Instant::now() + STATUS_WITHIN).await;
-        answer.ok_or("this node has no cluster address")?.map_err(LinkError::into_reason)
     }
 
     /// About what the time in the log is now, for showing it.

@@ -9,6 +9,7 @@ pub mod command;
 pub mod error;
 pub mod freshness;
 pub mod metrics;
+pub mod question;
 pub mod replica;
 pub mod seal;
 #[cfg(feature = "simulation")]

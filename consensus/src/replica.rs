@@ -119,9 +119,6 @@ pub struct Replica {
 /// Hides a large type from the compiler, which would go through all its fields again for each future that holds it and must be `Send`.
 pub type Erased<T> = dyn Deref<Target = T> + Send + Sync;
 
-/// Answers a question.
-pub(crate) type InspectHandler = Box<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
-
 pub(crate) struct Inner {
     pub raft: Raft,
     pub node_id: u64,
@@ -140,8 +137,8 @@ pub(crate) struct Inner {
     pub receiving: tokio::sync::Mutex<()>,
     /// The log index by which requests are decided; see [`Replica::decides_by`].
     pub decided: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
-    /// What other nodes may ask of this one; see [`Replica::inspected_by`].
-    pub inspected: OnceLock<InspectHandler>,
+    /// What other nodes may ask of this one; see [`Replica::serve_questions`].
+    pub questions: OnceLock<crate::question::Handler>,
     pub conversations: OnceLock<crate::transport::ConversationsHandler>,
     pub handlers: Mutex<std::collections::HashMap<crate::transport::Method, crate::transport::Handler>>,
     pub started: tokio::time::Instant,
@@ -239,7 +236,7 @@ impl Replica {
                 levels: Mutex::default(),
                 receiving: tokio::sync::Mutex::new(()),
                 decided: OnceLock::new(),
-                inspected: OnceLock::new(),
+                questions: OnceLock::new(),
                 conversations: OnceLock::new(),
                 handlers: Mutex::default(),
                 started: tokio::time::Instant::now(),

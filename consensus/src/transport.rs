@@ -18,6 +18,8 @@ pub use client::Network;
 pub use conversations::CONVERSATIONS_BYTES_MAX;
 pub(crate) use conversations::ConversationsHandler;
 
+use crate::question::Unanswered;
+
 /// The body of a request that is sent, in parts. Only a snapshot has many.
 pub type Parts = BoxStream<'static, Bytes>;
 /// The body of a request as it arrives; an error says why the rest is missing.
@@ -48,7 +50,7 @@ pub enum Method {
     Members,
     /// A node asks another for its status.
     Status,
-    /// A node asks another for something that isn't in the log; see [`crate::Replica::inspected_by`].
+    /// A node asks another for something that isn't in the log; see [`crate::question`].
     Inspect,
     /// The leader tells a node that it lacks entries that it had acknowledged.
     Reverted,
@@ -147,13 +149,18 @@ pub enum LinkError {
         /// In its words.
         reason: String,
     },
+    /// The other node has refused a question with [`crate::Error::Unanswered`].
+    #[error("it {0}")]
+    Unanswered(Unanswered),
 }
 
 impl LinkError {
     /// The reason, without the node and its address.
     pub fn into_reason(self) -> String {
-        let (Self::Unreachable { reason, .. } | Self::NoAnswer { reason, .. } | Self::NotMember { reason }) = self;
-        reason
+        match self {
+            Self::Unreachable { reason, .. } | Self::NoAnswer { reason, .. } | Self::NotMember { reason } => reason,
+            Self::Unanswered(_) => self.to_string(),
+        }
     }
 }
 

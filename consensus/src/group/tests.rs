@@ -1,3 +1,5 @@
+mod questions;
+
 use std::{collections::HashMap, future::Future, path::Path};
 
 use octelium_api::Kind;

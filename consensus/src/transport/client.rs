@@ -77,7 +77,9 @@ impl Peer {
         self.ask(method, whole(request), within).await.map_err(|error| match &error {
             // For this error openraft waits a little before it tries again.
             LinkError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(&error)),
-            LinkError::NoAnswer { .. } | LinkError::NotMember { .. } => RPCError::Network(NetworkError::new(&error)),
+            LinkError::NoAnswer { .. } | LinkError::NotMember { .. } | LinkError::Unanswered(_) => {
+                RPCError::Network(NetworkError::new(&error))
+            }
         })
     }
 }

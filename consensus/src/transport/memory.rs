@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use super::{Link, LinkError, Method, Parts, wire};
-use crate::{Level, replica::Replica};
+use crate::{Error, Level, replica::Replica};
 
 /// Who is where, and between whom nothing passes.
 #[derive(Clone, Default)]
@@ -107,8 +107,10 @@ impl Link for Port {
             }
             let no_answer = |reason: String| LinkError::NoAnswer { node, address: address.clone(), reason };
             let answer = tokio::time::timeout(within, target.answer(source, method, Box::pin(request.map(Ok)))).await;
-            let mut answer =
-                answer.map_err(|_| no_answer("timeout".to_owned()))?.map_err(|error| no_answer(error.to_string()))?;
+            let mut answer = answer.map_err(|_| no_answer("timeout".to_owned()))?.map_err(|error| match error {
+                Error::Unanswered(why) => LinkError::Unanswered(why),
+                error => no_answer(error.to_string()),
+            })?;
             if method == Method::Status
                 && let Some((_, level)) = switch.inner.lock().old.as_ref().filter(|(old, _)| *old == address)
             {

@@ -119,7 +119,7 @@ impl Replica {
                 self.inner.stops.note(from, &wire::message(&request).unwrap_or_default());
                 self.status_here().encode_to_vec()
             }
-            Method::Inspect => self.inspect_here(&request).await,
+            Method::Inspect => self.answer_question(request).await.map_err(Error::Unanswered)?,
             Method::Accounts => Excerpt::of(&self.state(), &wire::message(&request).map_err(invalid)?).encode_to_vec(),
             Method::Conversations => self.conversations_here(request).await.unwrap_or_default(),
             Method::Slots | Method::Loads => self.handle(from, method, request).await,

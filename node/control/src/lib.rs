@@ -26,7 +26,12 @@ use std::{
 
 use octelium_actors::{Views, rehearsal::Reader, supervisor::Restarts};
 use octelium_api::meta::ObjectReference;
-use octelium_consensus::{Erased, Replica, SealingKey, state::TOKEN_KEY_PREFIX};
+pub use octelium_consensus::question;
+use octelium_consensus::{
+    Erased, Replica, SealingKey,
+    question::{Outcome, Request, Unanswered},
+    state::TOKEN_KEY_PREFIX,
+};
 use octelium_http::client::HttpClient;
 use octelium_tokens::{KeyError, TokenKeys, seal};
 use parking_lot::Mutex;
@@ -36,7 +41,7 @@ use zeroize::Zeroizing;
 use crate::{
     change::{clock, keys::open_key, store::Store},
     identity::auth::{self, throttle::Throttle},
-    reports::{cache, last_uses, models, rate_limits, traffic, usage},
+    reports::last_uses,
     resources::paging,
 };
 pub use crate::{
@@ -121,8 +126,10 @@ pub struct Hooks {
     pub diagnosis: Option<cluster::diagnosis::Collector>,
     /// This node's statistics on disk.
     pub statistics: Option<Arc<Statistics>>,
-    /// Answers the questions of [`Control::ask_nodes`] and of a diagnosis, and returns `None` for any other.
-    pub for_workers: Option<Answerer>,
+    /// Takes the letters of MCP sessions.
+    pub mcp_letters: Option<Answerer>,
+    /// Gives this node's part of another node's diagnosis.
+    pub diagnosis_part: Option<Answerer>,
 }
 
 /// The control plane. Clones are handles to the same one.
@@ -151,15 +158,15 @@ pub(crate) struct Parts {
     keys: Mutex<Option<OpenedKeys>>,
     throttle: Throttle,
     backups: Arc<Semaphore>,
-    archive: Arc<archive::Memory>,
+    archive: archive::Memory,
     listings: Semaphore,
     usage_reports: Arc<Semaphore>,
     trials: Arc<Semaphore>,
     /// Teams take this turn before they wait for one of `trials`, so an administrator waits for one of them at most.
     team_trials: Arc<Semaphore>,
     pages: Arc<paging::Pages>,
-    recent: Arc<OnceLock<Box<dyn access_log::Source>>>,
-    searches: Arc<access_log::Searches>,
+    recent: OnceLock<Box<dyn access_log::Source>>,
+    searches: access_log::Searches,
     silent_nodes: tokio::sync::Mutex<access_log::SilentNodes>,
     /// Set once this node takes tunnels.
     tunnels: OnceLock<Arc<connect::TunnelTable>>,
@@ -172,10 +179,11 @@ pub(crate) struct Parts {
     explanations: Arc<Semaphore>,
     rotation: key_rotation::Memory,
     events: events::Memory,
-    last_uses: Arc<last_uses::upkeep::Memory>,
+    last_uses: last_uses::upkeep::Memory,
 }
 
-type Answerer = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
+/// Gets the body of a question, and returns `None` if it fails.
+type Answerer = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 type Sealed = Vec<(String, Arc<[u8]>)>;
 type OpenedKeys = (Sealed, Arc<TokenKeys>);
 
@@ -209,85 +217,45 @@ impl Control {
             let clock = clock.clone();
             move || clock::millis(clock.unix())
         });
-        let recent = Arc::new(OnceLock::<Box<dyn access_log::Source>>::new());
-        let rotation = key_rotation::Memory::default();
-        let notify = notify::Memory::default();
-        let last_uses = Arc::<last_uses::upkeep::Memory>::default();
-        let searches = Arc::<access_log::Searches>::default();
-        let (archive, backups) = (Arc::<archive::Memory>::default(), Arc::new(Semaphore::new(1)));
-        replica.inspected_by({
-            let (archive, backups) = (archive.clone(), backups.clone());
-            let searches = searches.clone();
-            let uses = last_uses.clone();
-            let (feed, sealing, progress) = (replica.watch(), sealing.clone(), rotation.progress.clone());
-            let (for_workers, call_content) = (hooks.for_workers.clone(), hooks.call_content.clone());
-            let (views, recent, clock) = (views.clone(), recent.clone(), clock.clone());
-            let (node, outages) = (replica.node_id(), notify.outages.clone());
-            let statistics = hooks.statistics.clone();
-            move |question| {
-                let (scope, within) = reports::scope::split(&feed.borrow(), question);
-                let source = recent.get().map(Box::as_ref);
-                access_log::answer(source, call_content.as_ref(), &searches, &scope, &within, (clock.wall)())
-                    .or_else(|| {
-                        traffic::answer(
-                            &views,
-                            statistics.as_deref(),
-                            node,
-                            recent.get().map(Box::as_ref),
-                            &scope,
-                            &within,
-                        )
-                    })
-                    .or_else(|| models::answer(&views, &scope, &within))
-                    .or_else(|| content::answer(call_content.as_ref(), &scope, &within))
-                    .or_else(|| reports::erasure::answer(call_content.as_ref(), question))
-                    .or_else(|| notify::outages::answer(&outages, &views.freshness, node, question))
-                    .or_else(|| archive::answer(&archive, &backups, question))
-                    .or_else(|| cache::answer(&views, question))
-                    .or_else(|| last_uses::answer(&views, &uses, question))
-                    .or_else(|| events::answer(&views, node, recent.get().map(Box::as_ref), question))
-                    .or_else(|| {
-                        let state = feed.borrow().clone();
-                        key_rotation::answer(&state, &sealing, &progress, question)
-                    })
-                    .or_else(|| for_workers.as_ref()?(question))
-                    .or_else(|| usage::answer(&views, question))
-                    .unwrap_or_else(|| rate_limits::answer(&views, question))
-            }
-        });
         let (runtime, namespaces) = (hooks.container_runtime, hooks.kubernetes_namespaces.clone());
         let store = Store::new(replica, views, sealing, domain, clock, runtime, namespaces);
         let public_url = public_url.trim_end_matches('/').to_owned();
-        Self {
-            inner: Arc::new(Inner(Box::new(Box::new(Parts {
-                store,
-                hooks,
-                public_url,
-                keys: Mutex::new(None),
-                throttle: Throttle::default(),
-                backups,
-                archive,
-                listings: Semaphore::new(pools::LISTINGS_MAX),
-                usage_reports: Arc::new(Semaphore::new(pools::USAGE_REPORTS_MAX)),
-                trials: Arc::new(Semaphore::new(1)),
-                team_trials: Arc::new(Semaphore::new(1)),
-                pages: Arc::default(),
-                recent,
-                searches,
-                silent_nodes: tokio::sync::Mutex::default(),
-                tunnels: OnceLock::new(),
-                login: login::Memory::default(),
-                approvals: approvals::Memory::default(),
-                marks: marks::Memory::default(),
-                user_tokens: user_tokens::Memory::default(),
-                notify,
-                scim_calls: scim::Calls::default(),
-                explanations: Arc::new(Semaphore::new(why::TURNS)),
-                rotation,
-                events: events::Memory::default(),
-                last_uses,
-            })))),
-        }
+        let inner = Arc::new(Inner(Box::new(Box::new(Parts {
+            store,
+            hooks,
+            public_url,
+            keys: Mutex::new(None),
+            throttle: Throttle::default(),
+            backups: Arc::new(Semaphore::new(1)),
+            archive: archive::Memory::default(),
+            listings: Semaphore::new(pools::LISTINGS_MAX),
+            usage_reports: Arc::new(Semaphore::new(pools::USAGE_REPORTS_MAX)),
+            trials: Arc::new(Semaphore::new(1)),
+            team_trials: Arc::new(Semaphore::new(1)),
+            pages: Arc::default(),
+            recent: OnceLock::new(),
+            searches: access_log::Searches::default(),
+            silent_nodes: tokio::sync::Mutex::default(),
+            tunnels: OnceLock::new(),
+            login: login::Memory::default(),
+            approvals: approvals::Memory::default(),
+            marks: marks::Memory::default(),
+            user_tokens: user_tokens::Memory::default(),
+            notify: notify::Memory::default(),
+            scim_calls: scim::Calls::default(),
+            explanations: Arc::new(Semaphore::new(why::TURNS)),
+            rotation: key_rotation::Memory::default(),
+            events: events::Memory::default(),
+            last_uses: last_uses::upkeep::Memory::default(),
+        }))));
+
+        // Weak, since it holds the replica, which holds the handler.
+        let answering = Arc::downgrade(&inner);
+        inner.store.replica.serve_questions(Box::new(move |request| {
+            let inner = answering.upgrade().ok_or_else(|| Unanswered::Silent("it stops".to_owned()))?;
+            rpc::questions::answer(&inner, request)
+        }));
+        Self { inner }
     }
 
     /// Sets where this node's recent access records are. They begin when it starts to serve, since rates count from then.
@@ -295,9 +263,9 @@ impl Control {
         self.inner.recent.set(Box::new(source)).ok(); // once is enough
     }
 
-    /// Sends a question of at most 64 KiB to all nodes, this one included. Returns the answers of those that give one.
-    pub async fn ask_nodes(&self, question: &[u8]) -> Vec<bytes::Bytes> {
-        self.inner.store.replica.inspect(question, &mut Default::default()).await
+    /// Asks all nodes, this one included. Returns the ID and the outcome of each.
+    pub async fn ask_nodes(&self, request: &Request<'_>) -> Vec<(u64, Outcome)> {
+        self.inner.store.replica.ask_all(request).await
     }
 
     /// The secret data of a Secret or Config. `None` if it has none, or if it can't be opened.
@@ -358,6 +326,11 @@ impl Control {
 }
 
 impl Inner {
+    /// `None` until the node serves.
+    fn recent_records(&self) -> Option<&dyn access_log::Source> {
+        self.recent.get().map(Box::as_ref)
+    }
+
     fn token_keys(&self) -> Arc<TokenKeys> {
         let state = self.store.state();
         let signing = state.keys_with(TOKEN_KEY_PREFIX);

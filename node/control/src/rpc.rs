@@ -6,5 +6,6 @@ mod control_service;
 mod core_service;
 pub(crate) mod grpc;
 mod login_service;
+pub(crate) mod questions;
 mod serve;
 mod user_service;

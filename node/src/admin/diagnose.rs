@@ -17,7 +17,10 @@ use octelium_api::{
     core::{Event, event::Type},
     manifest,
 };
-use octelium_consensus::{Member, Replica};
+use octelium_consensus::{
+    Member, Replica,
+    question::{Outcome, Question, Unanswered},
+};
 use serde_json::{Value, json};
 
 pub(crate) use self::part::answer;
@@ -35,8 +38,8 @@ struct Gathered {
     status: Value,
     cluster: Option<Value>,
     events: Option<Value>,
-    /// By node. `None` if it didn't answer.
-    answers: Vec<(u64, Option<bytes::Bytes>)>,
+    /// By node.
+    answers: Vec<(u64, Outcome)>,
 }
 
 /// `client` names the program that asks, with its version.
@@ -61,7 +64,7 @@ pub(crate) async fn collect(served: Arc<Served>, client: String) -> Result<Diagn
     packing.await?
 }
 
-async fn ask_others(replica: Option<&Replica>) -> Vec<(u64, Option<bytes::Bytes>)> {
+async fn ask_others(replica: Option<&Replica>) -> Vec<(u64, Outcome)> {
     let Some(replica) = replica else { return Vec::new() };
     let others = replica.known_members().into_iter().filter(|member| member.id != replica.node_id());
     let asking: Vec<_> = others.map(|member| ask(replica, member)).collect();
@@ -69,13 +72,13 @@ async fn ask_others(replica: Option<&Replica>) -> Vec<(u64, Option<bytes::Bytes>
 }
 
 /// Asks twice, since a node in trouble is often slow.
-async fn ask(replica: &Replica, member: Member) -> (u64, Option<bytes::Bytes>) {
-    for _ in 0..2 {
-        if let Ok(answer) = replica.inspect_one(&member, part::QUESTION).await {
-            return (member.id, Some(answer));
-        }
-    }
-    (member.id, None)
+async fn ask(replica: &Replica, member: Member) -> (u64, Outcome) {
+    let request = Question::Diagnosis.with(&[]);
+    let outcome = match replica.ask(&member, &request).await {
+        Err(Unanswered::Silent(_)) => replica.ask(&member, &request).await,
+        outcome => outcome,
+    };
+    (member.id, outcome)
 }
 
 fn cluster(mut cluster: Cluster) -> Value {
@@ -110,13 +113,13 @@ fn pack(served: &Served, client: &str, gathered: Gathered) -> Result<Diagnosis> 
     for (node, answer) in answers {
         let node = format!("{node:016x}");
         bytes += answer.as_ref().map_or(0, bytes::Bytes::len);
-        let problem = match answer.map(|answer| Part::read(&answer)) {
-            None => "doesn't answer; run `octelium-node diagnose` on its machine",
-            Some(None) => "is starting or runs an older version, and sent nothing",
-            Some(_) if bytes > PARTS_BYTES_MAX => {
-                "doesn't fit into the archive; run `octelium-node diagnose` on its machine"
+        let problem = match answer.and_then(|answer| Part::read(&answer).ok_or(Unanswered::Failed)) {
+            Err(why @ Unanswered::TooOld) => format!("{why}, and sent nothing"),
+            Err(why) => format!("{why}; run `octelium-node diagnose` on its machine"),
+            Ok(_) if bytes > PARTS_BYTES_MAX => {
+                "doesn't fit into the archive; run `octelium-node diagnose` on its machine".to_owned()
             }
-            Some(Some(part)) => {
+            Ok(part) => {
                 part.write(&node, &mut archive)?;
                 nodes.push(node);
                 continue;

@@ -21,7 +21,10 @@ use http::{HeaderName, Request, StatusCode};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use octelium_consensus::transport::{CONVERSATIONS_BYTES_MAX, Link, LinkError, Method, Parts};
+use octelium_consensus::{
+    question::Unanswered,
+    transport::{CONVERSATIONS_BYTES_MAX, Link, LinkError, Method, Parts},
+};
 use octelium_proxy::upstream::forward::{resolver::RESOLVER, tcp};
 use rustls::{
     ClientConfig,
@@ -42,6 +45,12 @@ use super::{
 pub(super) const NODE: HeaderName = HeaderName::from_static("octelium-node");
 /// Says which start of it; see `incarnation.rs`.
 pub(super) const INCARNATION: HeaderName = HeaderName::from_static("octelium-start");
+/// The status by which a node says why it can't answer a question. Nodes up to 0.5.0 take each for silence.
+pub(super) const UNANSWERED: [(StatusCode, Unanswered); 3] = [
+    (StatusCode::NOT_IMPLEMENTED, Unanswered::TooOld),
+    (StatusCode::TOO_EARLY, Unanswered::Starting),
+    (StatusCode::INTERNAL_SERVER_ERROR, Unanswered::Failed),
+];
 /// How long connecting may take; a request with less time doesn't wait for it. Between regions connecting takes four
 /// round trips, and a second more for a lost packet. With a much longer limit, a node that comes back would be tried
 /// too seldom.
@@ -349,7 +358,10 @@ impl Link for TlsLink {
                     Err(unreachable(error.to_string()))
                 }
                 Ok(Err(error)) if error.is::<NotMember>() => Err(LinkError::NotMember { reason: error.to_string() }),
-                Ok(Err(error)) => Err(no_answer(format!("{error:#}"))),
+                Ok(Err(error)) => Err(match error.downcast() {
+                    Ok(why) => LinkError::Unanswered(why),
+                    Err(error) => no_answer(format!("{error:#}")),
+                }),
                 Err(_) => Err(no_answer(format!("nothing came within {within:?}"))),
             }
         }
@@ -382,6 +394,9 @@ where
     let body = body.map_err(|error| anyhow::anyhow!("reading the answer: {error}"))?.to_bytes();
     if status == StatusCode::CONFLICT {
         return Err(DuplicateNode.into());
+    }
+    if let Some((_, why)) = UNANSWERED.into_iter().find(|(listed, _)| *listed == status) {
+        return Err(why.into());
     }
     if status != StatusCode::OK {
         let text: String = String::from_utf8_lossy(&body).chars().take(300).collect();

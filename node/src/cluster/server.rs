@@ -38,7 +38,7 @@ use super::{
     authority::{Identity, is_of_node},
     incarnation::{Incarnation, Incarnations},
     join::{JoinHandler, REQUEST_BYTES_MAX, level_in},
-    link::{INCARNATION, NODE},
+    link::{INCARNATION, NODE, UNANSWERED},
     relay::Relayed,
     tls,
 };
@@ -266,6 +266,10 @@ async fn answer(shared: &Shared, certificate: Option<&CertificateDer<'static>>, 
             let status =
                 if matches!(error, Error::NotMember { .. }) { StatusCode::GONE } else { StatusCode::BAD_REQUEST };
             refuse(status, &error.to_string())
+        }
+        Err(Error::Unanswered(why)) => {
+            let listed = UNANSWERED.into_iter().find(|(_, listed)| *listed == why);
+            refuse(listed.map_or(StatusCode::SERVICE_UNAVAILABLE, |(status, _)| status), &format!("it {why}"))
         }
         Err(error) => refuse(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
     }

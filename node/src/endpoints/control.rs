@@ -10,6 +10,7 @@ use octelium_actors::{
     router::Routes,
 };
 use octelium_api::{core::session::status::MarkSource, user::Approval};
+use octelium_consensus::question::Question;
 use octelium_control::{
     ClientInfo, Control, PrivateCause, access_log::StartedTask, approvals::RequestError, login::Asserted,
     marks::MarkError, oauth2, user_tokens::CLIENT_PREFIX,
@@ -270,7 +271,13 @@ impl ControlEndpoints {
 impl BuiltInEndpoints for ControlEndpoints {
     fn ask_nodes(&self, question: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>> {
         let control = self.control.clone();
-        Box::pin(async { self.run(false, async move { control.ask_nodes(&question).await }).await.unwrap_or_default() })
+        let asking = async move {
+            let letter = question.strip_prefix(Question::McpLetter.tag()).unwrap_or_default();
+            let outcomes = control.ask_nodes(&Question::McpLetter.with(letter)).await;
+            // Only an answer says that a mailbox has got the letter.
+            outcomes.into_iter().filter_map(|(_, outcome)| outcome.ok()).collect()
+        };
+        Box::pin(async { self.run(false, asking).await.unwrap_or_default() })
     }
 
     fn find_approval(&self, wanted: Wanted) -> Pin<Box<dyn Future<Output = Result<Option<Found>, Rejection>> + '_>> {

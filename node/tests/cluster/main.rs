@@ -113,6 +113,7 @@ mod people {
 }
 mod policy_test;
 mod process;
+mod questions;
 mod quickstart_ai;
 mod regions;
 mod replay {

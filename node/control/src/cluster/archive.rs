@@ -21,7 +21,7 @@ use octelium_api::{
 };
 use octelium_consensus::State;
 
-pub(crate) use self::progress::{Memory, answer, settle};
+pub(crate) use self::progress::{Memory, answer_flush, answer_progress, settle};
 use crate::{Control, Inner};
 
 /// How often the settings, the leadership and the time are looked at.

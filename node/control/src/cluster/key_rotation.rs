@@ -77,7 +77,7 @@ pub(crate) struct Memory {
     /// Weak, because they hold the `Control`.
     authorities: OnceLock<Weak<dyn Authorities>>,
     prepared: Mutex<Option<Arc<Prepared>>>,
-    pub progress: Arc<Progress>,
+    pub progress: Progress,
 }
 
 struct Prepared {

@@ -8,11 +8,11 @@ use std::{
 };
 
 use octelium_api::{Kind, control::service_health, core::event::Type};
-use octelium_consensus::State;
+use octelium_consensus::{State, question::Question};
 use prost::Message;
 
 pub(crate) use self::report::answer;
-use self::report::{Finding, QUESTION, Report};
+use self::report::{Finding, Report};
 use super::{
     Outcome,
     found::{Found, Problem, team_of},
@@ -28,11 +28,11 @@ pub(super) const TYPES: [Type; 4] =
 
 /// Also returns when a node has started, if that was within the window. `missing` has the members that don't answer, and since when.
 pub(super) async fn read(inner: &Inner, missing: &mut HashMap<String, Instant>) -> (Found, Option<i64>) {
-    let (store, mut silent) = (&inner.store, BTreeSet::new());
-    let (answers, errors) = tokio::join!(store.replica.inspect(QUESTION, &mut silent), health::errors(inner));
+    let store = &inner.store;
+    let request = Question::Events.with(&[]);
+    let (outcomes, errors) = tokio::join!(store.replica.ask_all(&request), health::errors(inner));
     let errors = errors.unwrap_or_else(|_| Errors { is_partial: true, ..Errors::default() });
-    let reports = answers.into_iter().filter_map(|answer| Report::decode(answer).ok());
-    let reports: Vec<_> = reports.filter(|report| report.node.is_some()).collect();
+    let reports: Vec<_> = outcomes.into_iter().filter_map(|(_, outcome)| Report::decode(outcome.ok()?).ok()).collect();
 
     let members = store.replica.known_members().into_iter().map(|member| member.id);
     let unheard = members.filter(|id| reports.iter().all(|report| report.node != Some(*id)));

@@ -7,7 +7,7 @@ mod file;
 mod report;
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -18,7 +18,10 @@ use octelium_api::{
     core::{Event, event::Type},
     name,
 };
-use octelium_consensus::{Freshness, State};
+use octelium_consensus::{
+    State,
+    question::{Question, Reply, Unanswered},
+};
 use prost::Message as _;
 use tokio::{
     sync::watch,
@@ -30,8 +33,8 @@ use self::report::{NOTIFIERS_MAX, Outage, Report, Role, Stage};
 use super::{count_if_panic, delivery, message::Message, receiver::Receiver};
 use crate::{Control, Inner, events};
 
-/// It begins the question and the answer. An older node answers with nothing.
-const PREFIX: &[u8; 16] = b"outages, level14";
+/// It also begins the answer and the file.
+const PREFIX: &[u8] = Question::Outages.tag();
 const ROUND: Duration = Duration::from_secs(1);
 /// With the time that it takes to notice, it is the 30 s of other events about nodes.
 const BEGINS_AFTER: Duration = Duration::from_secs(25);
@@ -42,16 +45,19 @@ const ENDS_AFTER: Duration = Duration::from_secs(5);
 /// This node's report. Watchers learn only of changes to its outages.
 pub(crate) type Shared = watch::Sender<Report>;
 
-/// Answers another node's report with this one's; `None` if the question is about something else.
-pub(crate) fn answer(shared: &Shared, freshness: &Freshness, node: u64, question: &[u8]) -> Option<Vec<u8>> {
-    let other = decode(question)?;
+/// Answers another node's report with this one's.
+pub(crate) fn answer(inner: &Inner, report: &[u8]) -> Reply {
+    let shared = &inner.notify.outages;
+    let other = Report::decode(report).map_err(|_| Unanswered::Failed)?;
     shared.send_if_modified(|own| own.merge(&other.outages));
-    let own = Report { node, has_quorum: !freshness.is_quorum_lost(), ..shared.borrow().clone() };
-    Some(encode(&own))
+
+    let has_quorum = !inner.store.views.freshness.is_quorum_lost();
+    let own = Report { node: inner.store.replica.node_id(), has_quorum, ..shared.borrow().clone() };
+    Ok(encode(&own))
 }
 
 fn encode(report: &Report) -> Vec<u8> {
-    [&PREFIX[..], &report.encode_to_vec()].concat()
+    [PREFIX, &report.encode_to_vec()].concat()
 }
 
 fn decode(bytes: &[u8]) -> Option<Report> {
@@ -137,9 +143,9 @@ async fn round(inner: &Inner, health: &mut Health) -> Vec<String> {
 
 /// The reports of the other nodes that answer.
 async fn exchange(inner: &Inner, own: &Report) -> Vec<Report> {
-    let (question, mut silent) = (encode(own), BTreeSet::new());
-    let answers = Box::pin(inner.store.replica.inspect(&question, &mut silent)).await;
-    answers.iter().filter_map(|answer| decode(answer)).filter(|other| other.node != own.node).collect()
+    let outcomes = inner.store.replica.ask_all(&Question::Outages.with(&own.encode_to_vec())).await;
+    let reports = outcomes.into_iter().filter_map(|(_, outcome)| decode(&outcome.ok()?));
+    reports.filter(|other| other.node != own.node).collect()
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -31,6 +31,7 @@ use octelium_api::{
     name::canonical_service,
     why::is_request_id,
 };
+use octelium_consensus::question::{Question, Reply, Unanswered};
 use octelium_records::access::Store;
 use prost::Message;
 use tonic::Code;
@@ -59,10 +60,6 @@ use crate::{
     resources::user_names,
 };
 
-/// These begin the questions to other nodes. They are as long as the id of a rate limit's counter.
-const READ: &[u8; 16] = b"read access log ";
-const SUMMARIZE: &[u8; 16] = b"sum access log  ";
-const SUM_TASK: &[u8; 16] = b"sum task records";
 /// The bytes of a node's page, so that it fits into a message between nodes.
 const PAGE_BYTES_MAX: usize = 768 << 10;
 const POSITIONS_MAX: usize = 1000;
@@ -128,41 +125,40 @@ impl Reader {
     }
 }
 
-/// Answers another node's question; `None` if it isn't about records. Without records, a page has no bytes, which is
-/// also what older versions answer.
-pub(crate) fn answer(
-    source: Option<&dyn Source>,
-    content: Option<&content::Source>,
-    searches: &Searches,
-    scope: &Scope,
-    question: &[u8],
-    now: SystemTime,
-) -> Option<Vec<u8>> {
-    let (kind, bytes) = question.split_first_chunk().filter(|(kind, _)| [READ, SUMMARIZE, SUM_TASK].contains(kind))?;
-    let answer = source.and_then(|source| {
-        let request = match kind {
-            READ => ReadAccessLogRequest::decode(bytes).ok()?,
-            _ => ReadAccessLogRequest { filter: Some(AccessLogFilter::decode(bytes).ok()?), ..Default::default() },
-        };
-        if kind == READ && request.limit == 0 {
-            return Some(page(source.ring()?, scope, request, now).encode_to_vec());
+/// Answers one of the three questions about records. Without records, a page has no bytes.
+pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u8]) -> Reply {
+    if body == nodes::PROBE {
+        return Ok(Vec::new());
+    }
+    let source = inner.recent_records().ok_or(Unanswered::Starting)?;
+    let now = (inner.hooks.clock.wall)();
+
+    let request = match question {
+        Question::ReadRecords => ReadAccessLogRequest::decode(body),
+        _ => AccessLogFilter::decode(body)
+            .map(|filter| ReadAccessLogRequest { filter: Some(filter), ..Default::default() }),
+    };
+    let request = request.map_err(|_| Unanswered::Failed)?;
+    if question == Question::ReadRecords && request.limit == 0 {
+        return Ok(source.ring().map(|ring| page(ring, scope, request, now).encode_to_vec()).unwrap_or_default());
+    }
+
+    let Start { after, own } = Start::decode(body).map_err(|_| Unanswered::Failed)?;
+    let after = scan::decode(&after);
+    let selection = Selection::new(request.filter.clone().unwrap_or_default(), scope, now).owned_by(own);
+    let Some(_turn) = inner.searches.try_scan(selection.is_limited()) else { return Ok(nodes::BUSY.to_vec()) };
+
+    Ok(match question {
+        Question::SumRecords => summary::of_node(source, selection, after),
+        _ if !has_records(source) => Vec::new(),
+        Question::SumTask => task_totals::of_node(source, &selection, after),
+        _ => {
+            let text = &selection.filter.content;
+            let content =
+                (!text.is_empty()).then(|| content::Search::new(inner.hooks.call_content.as_ref(), scope, text));
+            search::of_node(source, &selection.containing(&request.text), &request, after, content.as_ref())
         }
-        let Start { after, own } = Start::decode(bytes).ok()?;
-        let after = scan::decode(&after);
-        let selection = Selection::new(request.filter.clone().unwrap_or_default(), scope, now).owned_by(own);
-        let Some(_turn) = searches.try_scan(selection.is_limited()) else { return Some(nodes::BUSY.to_vec()) };
-        if kind == SUMMARIZE {
-            return Some(summary::of_node(source, selection, after));
-        }
-        if kind == SUM_TASK {
-            return has_records(source).then(|| task_totals::of_node(source, &selection, after));
-        }
-        let text = &selection.filter.content;
-        let content = (!text.is_empty()).then(|| content::Search::new(content, scope, text));
-        let selection = selection.containing(&request.text);
-        has_records(source).then(|| search::of_node(source, &selection, &request, after, content.as_ref()))
-    });
-    Some(answer.unwrap_or_default())
+    })
 }
 
 fn has_records(source: &dyn Source) -> bool {
@@ -217,8 +213,8 @@ pub(crate) async fn read(
         }
         return Ok(found);
     }
-    let question = [&READ[..], &request.encode_to_vec()].concat();
-    let answers = nodes::ask(inner, &reader, &|_| Some(question.clone())).await?;
+    let body = request.encode_to_vec();
+    let answers = nodes::ask(inner, &reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
     // Older nodes ignore the filters that they don't know.
     let is_unsure = selection::is_new(&filter) || filter.view() != View::Unset || !filter.decision.is_empty();
     let again = Selection::again(filter, (inner.hooks.clock.wall)());

@@ -1,6 +1,6 @@
 //! Purges the response caches of all nodes, and adds up their figures.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use octelium_actors::{Views, cache::may_cache};
 use octelium_api::{
@@ -9,6 +9,7 @@ use octelium_api::{
     core::service::status::cache_purges::Purge,
     team::Role,
 };
+use octelium_consensus::question::Question;
 use prost::Message;
 
 use super::scope::{self, Scope};
@@ -23,9 +24,6 @@ const PURGES_MAX: usize = 64;
 const SELECTOR_BYTES_MAX: usize = 1024;
 /// The most Services that a node tells of, so that its answer fits into a message between nodes.
 const SERVICES_MAX: usize = 5_000;
-/// Begins a question for figures; the uid of a Service may follow. It is as long as the id of a rate limit's counter,
-/// so that the two kinds of question can't be confused.
-const QUESTION: &[u8; 16] = b"cache statistics";
 
 /// Adds a purge to the Service's status, where each node finds it.
 ///
@@ -74,15 +72,14 @@ fn checked(PurgeCacheRequest { path, tag, key, .. }: &PurgeCacheRequest) -> Resu
     Ok(Purge { path: path.clone(), tag: tag.clone(), key: key.clone() })
 }
 
-/// Answers another node's question for figures, with uids for names; `None` if it is another question.
-pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
-    let uid = question.strip_prefix(QUESTION)?;
+/// This node's figures of one Service, or of all if `uid` is empty, with uids for names.
+pub(crate) fn answer(views: &Views, uid: &[u8]) -> Vec<u8> {
     let mut services = views.cache.stats();
     services.retain(|stats| uid.is_empty() || stats.service.as_bytes() == uid);
     services.sort_by_key(|stats| std::cmp::Reverse(stats.bytes));
     services.truncate(SERVICES_MAX);
     let bytes_max = views.cache.bytes_max() as u64;
-    Some(GetCacheStatsResponse { services, bytes_max, nodes: 1, silent_nodes: 0 }.encode_to_vec())
+    GetCacheStatsResponse { services, bytes_max, nodes: 1, silent_nodes: 0 }.encode_to_vec()
 }
 
 /// The figures of all nodes that answer.
@@ -99,11 +96,14 @@ pub(crate) async fn stats(
         "" => "",
         name => scope::find(&state, scope, Kind::Service, name, "service")?.uid(),
     };
-    let mut silent = BTreeSet::new();
-    let answers = inner.store.replica.inspect(&[QUESTION, uid.as_bytes()].concat(), &mut silent).await;
-    let mut all = GetCacheStatsResponse { silent_nodes: silent.len() as u64, ..GetCacheStatsResponse::default() };
+    let outcomes = inner.store.replica.ask_all(&Question::CacheStatistics.with(uid.as_bytes())).await;
+    let mut all = GetCacheStatsResponse::default();
     let mut by_name = BTreeMap::<&str, CacheStats>::new();
-    for node in answers.into_iter().filter_map(|answer| GetCacheStatsResponse::decode(answer).ok()) {
+    for (_, outcome) in outcomes {
+        let Ok(Ok(node)) = outcome.map(GetCacheStatsResponse::decode) else {
+            all.silent_nodes += 1;
+            continue;
+        };
         all.nodes += node.nodes;
         all.bytes_max += node.bytes_max;
         for stats in node.services {

@@ -2,13 +2,15 @@
 
 use std::{
     cell::Cell,
-    collections::BTreeSet,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 use octelium_api::{Kind, control::CallContent, team::Role};
-use octelium_consensus::state::erasures;
+use octelium_consensus::{
+    question::{Outcome, Question, Reply, Unanswered},
+    state::erasures,
+};
 use prost::Message;
 use tonic::Code;
 
@@ -21,10 +23,10 @@ use crate::{
     change::{plan::Actor, rejection::Rejection},
 };
 
-/// Begins the question to other nodes, and an answer with content. An older node takes it for the id of a counter.
-const READ: &[u8; 16] = b"read content    ";
+/// Begins an answer with content.
+const FOUND: &[u8] = Question::ReadContent.tag();
 /// The answer of a node whose content is [`Unreadable`].
-const UNREADABLE: &[u8] = b"unreadable";
+pub(super) const UNREADABLE: &[u8] = b"unreadable";
 const REASONS: &str = "Its Service needs `recordContent: true`. Without `keepContent`, a node keeps content for at most 24 hours, and \
                        until it restarts. Content may also have made room or been erased, and there is none of a call that was \
                        refused before the guards";
@@ -130,11 +132,16 @@ pub(crate) fn search_scope(actor: &Actor, scope: Scope, text: &str, asked: Optio
     Ok(Scope::Teams(teams))
 }
 
-/// Answers another node's question; `None` if it isn't about content.
-pub(crate) fn answer(source: Option<&Source>, scope: &Scope, question: &[u8]) -> Option<Vec<u8>> {
-    let id = u128::from_be_bytes(question.strip_prefix(READ)?.try_into().ok()?);
-    Some(match source.map(|source| source.get(id, None)) {
-        Some(Ok(Some(content))) if scope.has(&content.service) => [&READ[..], &content.encode_to_vec()].concat(),
+/// Whether a node has said that it has no such content.
+pub(super) fn has_none(outcome: &Outcome) -> bool {
+    outcome.as_ref().is_ok_and(|answer| answer.is_empty())
+}
+
+/// The content of a call, or no bytes if this node has none within the scope.
+pub(crate) fn answer(source: Option<&Source>, scope: &Scope, id: &[u8]) -> Reply {
+    let id = u128::from_be_bytes(id.try_into().map_err(|_| Unanswered::Failed)?);
+    Ok(match source.map(|source| source.get(id, None)) {
+        Some(Ok(Some(content))) if scope.has(&content.service) => [FOUND, &content.encode_to_vec()].concat(),
         Some(Err(Unreadable)) => UNREADABLE.to_vec(),
         _ => Vec::new(),
     })
@@ -151,11 +158,14 @@ pub(crate) async fn read(
         asked.0.get_or_init(|| Subject::Call(id));
     }
     let _turn = inner.explanations.acquire().await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))?;
-    let (question, mut silent) = (scope::limit(scope, [*READ, id.to_be_bytes()].concat()), BTreeSet::new());
-    let answers = inner.store.replica.inspect(&question, &mut silent).await;
-    let found = answers.iter().find_map(|answer| CallContent::decode(answer.strip_prefix(READ)?).ok());
+    let outcomes = inner.store.replica.ask_all(&scope::limit(scope, Question::ReadContent, &id.to_be_bytes())).await;
+
+    let mut answers = outcomes.iter().flat_map(|(_, outcome)| outcome);
+    let found = answers.find_map(|answer| CallContent::decode(answer.strip_prefix(FOUND)?).ok());
+    // A node that doesn't know the question records no content.
+    let is_nowhere = outcomes.iter().all(|(_, outcome)| has_none(outcome) || *outcome == Err(Unanswered::TooOld));
     found.ok_or_else(|| match scope {
-        _ if !silent.is_empty() || answers.iter().any(|answer| answer == UNREADABLE) => Rejection::new(
+        _ if !is_nowhere => Rejection::new(
             Code::Unavailable,
             "no node that answers has the content of this call; try again when all are back",
         ),

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use octelium_api::{Kind, control::EraseContentResponse, name};
 use octelium_consensus::{
     Member, Replica, Write,
+    question::{Question, Reply, Unanswered},
     state::erasures::{self, RECORDS_MAX},
 };
 use octelium_records::sealed;
@@ -13,7 +14,7 @@ use octelium_tokens::seal;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use super::content::{Asked, Source, Subject};
+use super::content::{Asked, Source, Subject, UNREADABLE, has_none};
 use crate::{
     Inner,
     change::{
@@ -25,30 +26,27 @@ use crate::{
     resources::user_names,
 };
 
-/// The question to other nodes, and the beginning of their answer.
-const ERASED: &[u8; 16] = b"erased through  ";
-/// Begins the question whether a node has content of an owner, and is the answer if so.
-const HAS_OWNER: &[u8; 16] = b"has content of  ";
-/// The answer of a node that can't tell.
-const UNREADABLE: &[u8] = b"unreadable";
+/// It begins the answer too.
+const ERASED: &[u8] = Question::ErasedThrough.tag();
+/// The answer of a node that has content of the owner.
+const HAS_OWNER: &[u8] = Question::HasContent.tag();
 const ERASED_WITHIN: Duration = Duration::from_secs(10);
 /// Nodes erase in the background and announce nothing, so they are polled.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 /// How many of the oldest records make room at once.
 const FORGOTTEN: usize = 100;
 
-/// Answers another node's question; `None` if it isn't about erasures.
-pub(crate) fn answer(source: Option<&Source>, question: &[u8]) -> Option<Vec<u8>> {
-    if let Some(owner) = question.strip_prefix(HAS_OWNER) {
-        let owner: erasures::Owner = owner.try_into().ok()?;
-        return Some(match source.map(|source| source.has_owner(owner)) {
-            Some(Ok(true)) => HAS_OWNER.to_vec(),
-            Some(Err(_)) => UNREADABLE.to_vec(),
-            _ => Vec::new(),
-        });
-    }
-    (question == ERASED)
-        .then(|| [&ERASED[..], &source.map_or(u64::MAX, |it| it.erased_through()).to_be_bytes()].concat())
+pub(crate) fn answer_has_content(source: Option<&Source>, owner: &[u8]) -> Reply {
+    let owner: erasures::Owner = owner.try_into().map_err(|_| Unanswered::Failed)?;
+    Ok(match source.map(|source| source.has_owner(owner)) {
+        Some(Ok(true)) => HAS_OWNER.to_vec(),
+        Some(Err(_)) => UNREADABLE.to_vec(),
+        _ => Vec::new(),
+    })
+}
+
+pub(crate) fn answer_erased_through(source: Option<&Source>) -> Vec<u8> {
+    [ERASED, &source.map_or(u64::MAX, |it| it.erased_through()).to_be_bytes()].concat()
 }
 
 pub(crate) async fn erase(
@@ -95,12 +93,11 @@ async fn require_known(inner: &Arc<Inner>, user: &str) -> Result<(), Rejection> 
         return Ok(());
     }
     drop(turn);
-    let (question, mut silent) = ([*HAS_OWNER, erasures::named(Kind::User, user)].concat(), BTreeSet::new());
-    let answers = inner.store.replica.inspect(&question, &mut silent).await;
-    if answers.iter().any(|answer| answer.starts_with(HAS_OWNER)) {
+    let outcomes = inner.store.replica.ask_all(&Question::HasContent.with(&erasures::named(Kind::User, user))).await;
+    if outcomes.iter().flat_map(|(_, outcome)| outcome).any(|answer| answer.starts_with(HAS_OWNER)) {
         return Ok(());
     }
-    let (code, advice) = if !silent.is_empty() || answers.iter().any(|answer| answer == UNREADABLE) {
+    let (code, advice) = if outcomes.iter().any(|(_, outcome)| !has_none(outcome)) {
         (Code::FailedPrecondition, "check the name, or try again when all nodes answer")
     } else {
         (Code::NotFound, "check the name")
@@ -152,8 +149,11 @@ async fn progress(replica: &Replica, index: u64) -> EraseContentResponse {
 async fn has_erased(replica: &Replica, member: &Member, index: u64) -> bool {
     let deadline = Instant::now() + ERASED_WITHIN;
     while Instant::now() < deadline {
-        let Ok(answer) = replica.inspect_one(member, ERASED).await else { break };
-        let through = answer.strip_prefix(ERASED).and_then(|rest| rest.try_into().ok()).map(u64::from_be_bytes);
+        let through = match replica.ask(member, &Question::ErasedThrough.with(&[])).await {
+            Ok(answer) => answer.strip_prefix(ERASED).and_then(|rest| rest.try_into().ok()).map(u64::from_be_bytes),
+            Err(Unanswered::Starting) => None,
+            Err(Unanswered::TooOld | Unanswered::Failed | Unanswered::Silent(_)) => break,
+        };
         if through >= Some(index) {
             return true;
         }

@@ -5,15 +5,15 @@ pub(crate) mod upkeep;
 use std::collections::{BTreeMap, BTreeSet};
 
 use octelium_actors::{Views, last_uses::Right};
-use octelium_consensus::Member;
+use octelium_consensus::{
+    Member,
+    question::{Question, Reply, Unanswered},
+};
 use octelium_records::last_uses::Observed;
 
 use self::upkeep::Memory;
 use crate::Inner;
 
-/// The uids of the right with which the answer begins follow, then the Service's or 0, and those of the Users. An older node takes
-/// them all for ids of counters, and answers with nothing.
-const QUESTION: &[u8; 16] = b"last uses, v. 01";
 /// The most Users in a question, which has 64 KiB, and the most uses in an answer, which has 1 MiB.
 pub const USERS_MAX: usize = 2_000;
 const USES_MAX: usize = 14_000;
@@ -30,19 +30,18 @@ pub struct Merged {
     pub missing: Vec<String>,
 }
 
-/// `None`: it is another question.
-pub(crate) fn answer(views: &Views, memory: &Memory, question: &[u8]) -> Option<Vec<u8>> {
-    let uids: Vec<_> =
-        question.strip_prefix(QUESTION)?.as_chunks().0.iter().copied().map(u128::from_le_bytes).collect();
-    let (start, rest) = uids.split_first_chunk::<4>()?;
-    let (service, users) = rest.split_first()?;
-    let Some(since_unix) = memory.since_unix() else { return Some(Vec::new()) };
+/// The body has the uids of the right with which the answer begins, then the Service's or 0, and those of the Users.
+pub(crate) fn answer(views: &Views, memory: &Memory, body: &[u8]) -> Reply {
+    let uids: Vec<_> = body.as_chunks().0.iter().copied().map(u128::from_le_bytes).collect();
+    let (start, rest) = uids.split_first_chunk::<4>().ok_or(Unanswered::Failed)?;
+    let (service, users) = rest.split_first().ok_or(Unanswered::Failed)?;
+    let since_unix = memory.since_unix().ok_or(Unanswered::Starting)?;
     let (start, users) = (Right::from(*start), BTreeSet::from_iter(users));
     let is_asked = |it: &Right| users.contains(&it.user) && [0, it.service].contains(service);
     let mut uses = views.last_uses.list(&|it| *it >= start && (is_asked(it) || *it == it.overflow()));
     uses.sort_unstable();
     let uses = uses.into_iter().take(USES_MAX).map(|(right, at_unix)| (right.into(), at_unix)).collect();
-    Some(Observed { since_unix, members: Vec::new(), uses }.encode())
+    Ok(Observed { since_unix, members: Vec::new(), uses }.encode())
 }
 
 /// Asks all nodes about at most [`USERS_MAX`] Users, at one Service or with 0 at all.
@@ -67,14 +66,13 @@ pub async fn ask(inner: &Inner, users: &[u128], service: u128) -> Merged {
     merged
 }
 
-async fn ask_one(inner: &Inner, member: &Member, users: &[u128], service: u128) -> Result<Observed, &'static str> {
+async fn ask_one(inner: &Inner, member: &Member, users: &[u128], service: u128) -> Result<Observed, Unanswered> {
     let mut all = Observed::default();
     loop {
         let start = all.uses.last().map_or([0; 4], |(right, _)| *right);
-        let mut question = QUESTION.to_vec();
-        question.extend([&start[..], &[service], users].concat().into_iter().flat_map(u128::to_le_bytes));
-        let answer = inner.store.replica.inspect_one(member, &question).await.map_err(|_| "doesn't answer")?;
-        let part = Observed::decode(&answer).map_err(|_| "is starting or has another version")?;
+        let body: Vec<_> = [&start[..], &[service], users].concat().into_iter().flat_map(u128::to_le_bytes).collect();
+        let answer = inner.store.replica.ask(member, &Question::LastUses.with(&body)).await?;
+        let part = Observed::decode(&answer).map_err(|_| Unanswered::Failed)?;
         let is_last = part.uses.len() < USES_MAX;
         all.since_unix = part.since_unix;
         all.uses.extend(part.uses);

@@ -1,7 +1,7 @@
 //! Shows how endpoints and the targets of models are doing on all nodes.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, HashSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
@@ -18,6 +18,7 @@ use octelium_api::{
     Kind,
     control::{EndpointState, ListTargetsRequest, ListTargetsResponse, TargetState},
 };
+use octelium_consensus::question::Question;
 use prost::Message;
 
 use super::scope::{self, Scope};
@@ -25,9 +26,6 @@ use crate::{Inner, change::rejection::Rejection};
 
 /// The most rows of a list, so that it fits into a message between nodes.
 const ROWS_MAX: usize = 5_000;
-/// Begins a question for targets; the uid of a Service follows, or nothing for all. It is as long as the id of a rate limit's counter, so that
-/// the two kinds of question can't be confused.
-const QUESTION: &[u8; 16] = b"targets of model";
 
 fn route_of(views: &Views, uid: &[u8]) -> Option<Arc<Route>> {
     views.routes.load().hosts.values().find(|route| route.uid.as_bytes() == uid && route.llm.is_some()).cloned()
@@ -85,9 +83,8 @@ fn endpoint_state(Report { config, origin, condition }: Report) -> EndpointState
     }
 }
 
-/// Answers another node's question for targets; `None` if it is another question.
-pub(crate) fn answer(views: &Views, scope: &Scope, question: &[u8]) -> Option<Vec<u8>> {
-    let uid = question.strip_prefix(QUESTION)?;
+/// This node's targets of one Service, or of all if `uid` is empty.
+pub(crate) fn answer(views: &Views, scope: &Scope, uid: &[u8]) -> Vec<u8> {
     let routes = views.routes.load_full();
     let asked =
         routes.hosts.values().filter(|route| uid.is_empty() && route.llm.is_some() || route.uid.as_bytes() == uid);
@@ -96,7 +93,7 @@ pub(crate) fn answer(views: &Views, scope: &Scope, question: &[u8]) -> Option<Ve
     let targets = by_name.values().flat_map(|route| states_of(views, route)).take(ROWS_MAX).collect();
     let reports = by_name.values().filter(|_| !uid.is_empty()).flat_map(|route| route.balancing().reports());
     let endpoints = reports.take(ROWS_MAX).map(endpoint_state).collect();
-    Some(ListTargetsResponse { targets, endpoints, nodes: 1, silent_nodes: 0 }.encode_to_vec())
+    ListTargetsResponse { targets, endpoints, nodes: 1, silent_nodes: 0 }.encode_to_vec()
 }
 
 /// The targets and endpoints of a Service, or the targets of all, summed over the nodes that answer.
@@ -112,16 +109,19 @@ pub(crate) async fn targets(
         "" => String::new(),
         name => scope::find(&inner.store.state(), scope, Kind::Service, name, "service")?.uid().to_owned(),
     };
-    let (mut silent, mut endpoints) = (BTreeSet::new(), BTreeMap::new());
-    let question = scope::limit(scope, [QUESTION, uid.as_bytes()].concat());
-    let answers = inner.store.replica.inspect(&question, &mut silent).await;
-    let mut all = ListTargetsResponse { silent_nodes: silent.len() as u64, ..ListTargetsResponse::default() };
+    let outcomes = inner.store.replica.ask_all(&scope::limit(scope, Question::Targets, uid.as_bytes())).await;
+    let mut all = ListTargetsResponse::default();
+    let mut endpoints = BTreeMap::new();
     // Older nodes name no Service.
     let is_same = |one: &TargetState, other: &TargetState| {
         (!uid.is_empty() || one.service == other.service)
             && (&one.name, &one.config, &one.model) == (&other.name, &other.config, &other.model)
     };
-    for node in answers.into_iter().filter_map(|answer| ListTargetsResponse::decode(answer).ok()) {
+    for (_, outcome) in outcomes {
+        let Ok(Ok(node)) = outcome.map(ListTargetsResponse::decode) else {
+            all.silent_nodes += 1;
+            continue;
+        };
         all.nodes += node.nodes;
         for (index, target) in node.targets.into_iter().enumerate() {
             // A node that lags behind a change has other targets.

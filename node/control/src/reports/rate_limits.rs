@@ -26,6 +26,7 @@ use octelium_api::{
 };
 use octelium_consensus::{
     RESETS_MAX, State, Write,
+    question::Question,
     state::{
         budgets::{Account, Name, Unit},
         grants::{Counter, CounterDigest},
@@ -261,9 +262,9 @@ async fn names(
     if question.is_empty() {
         return known;
     }
-    for answer in inner.store.replica.inspect(&question, silent).await {
-        // What a node of another version answers isn't read.
-        let Ok(answer) = Names::decode(answer) else { continue };
+    for (_, outcome) in inner.store.replica.ask_unless_silent(&Question::CounterNames.with(&question), silent).await {
+        // Callers report the counters that stay without a name.
+        let Ok(Ok(answer)) = outcome.map(Names::decode) else { continue };
         for named in answer.names {
             if let Ok(id) = CounterDigest::try_from(named.id.as_slice()) {
                 known.entry(id).or_insert(named);

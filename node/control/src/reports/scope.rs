@@ -1,8 +1,10 @@
 //! Keeps reports to the caller's [`Scope`]. Nodes apply it before they cut an answer to size, so it travels with the question.
 
 use octelium_api::{Kind, Object, name, team::Role};
-use octelium_consensus::State;
-use prost::Message;
+use octelium_consensus::{
+    State,
+    question::{self, Question, Request},
+};
 use tonic::Code;
 
 pub(crate) use crate::change::rights::Scope;
@@ -13,21 +15,8 @@ use crate::change::{
     rights::{FORBIDDEN, Teams},
 };
 
-/// Begins a question that is limited. A node that doesn't know it takes it for the id of a counter, and answers with nothing.
-const QUESTION: &[u8; 16] = b"limited to teams";
 /// A team isn't told which nodes there are.
 pub(crate) const NODE_MISSING: &str = "a node doesn't answer, so its part is missing";
-
-#[derive(Clone, PartialEq, Message)]
-struct Limited {
-    #[prost(string, repeated, tag = "1")]
-    teams: Vec<String>,
-    #[prost(bytes = "vec", tag = "2")]
-    question: Vec<u8>,
-    /// In the order of `teams`. Nodes below level 14 send none.
-    #[prost(string, repeated, tag = "3")]
-    uids: Vec<String>,
-}
 
 /// What the present call may report on, or with `Role::Owner` act on.
 pub(crate) fn of(actor: &Actor, role: Role) -> Scope {
@@ -36,20 +25,19 @@ pub(crate) fn of(actor: &Actor, role: Role) -> Scope {
 }
 
 /// A question to the nodes, which they answer within `scope`.
-pub(crate) fn limit(scope: &Scope, question: Vec<u8>) -> Vec<u8> {
-    let Scope::Teams(teams) = scope else { return question };
-    let (teams, uids) = teams.0.clone().into_iter().unzip();
-    [&QUESTION[..], &Limited { teams, question, uids }.encode_to_vec()].concat()
+pub(crate) fn limit<'a>(scope: &Scope, question: Question, body: &'a [u8]) -> Request<'a> {
+    let Scope::Teams(teams) = scope else { return question.with(body) };
+    let (names, uids) = teams.0.clone().into_iter().unzip();
+    Request { question, body, teams: Some(question::Teams { names, uids }) }
 }
 
 /// The inverse of [`limit`].
-pub(crate) fn split(state: &State, question: &[u8]) -> (Scope, Vec<u8>) {
-    let Some(limited) = question.strip_prefix(QUESTION) else { return (Scope::All, question.to_vec()) };
-    let Limited { teams, question, uids } = Limited::decode(limited).unwrap_or_default();
+pub(crate) fn of_request(state: &State, teams: Option<question::Teams>) -> Scope {
+    let Some(question::Teams { names, uids }) = teams else { return Scope::All };
     if uids.is_empty() {
-        return (Scope::of_teams(teams.iter().filter_map(|team| state.team(team))), question);
+        return Scope::of_teams(names.iter().filter_map(|team| state.team(team)));
     }
-    (Scope::Teams(Teams(teams.into_iter().zip(uids).collect())), question)
+    Scope::Teams(Teams(names.into_iter().zip(uids).collect()))
 }
 
 /// A refusal that the call's record shows as a denial.

@@ -7,19 +7,17 @@ pub(crate) mod statistics;
 
 use std::{cmp::Reverse, collections::BTreeSet, time::Instant};
 
-use octelium_actors::{Views, traffic::Tally};
+use octelium_actors::traffic::Tally;
 use octelium_api::{
     Kind,
     control::{Cause, Figures, GetTrafficRequest, GetTrafficResponse, ServiceFigures, ToolFigures},
     name::canonical_service,
 };
+use octelium_consensus::question::{self, Reply, Unanswered};
 use prost::Message;
 use prost_types::Timestamp;
 
-use self::{
-    report::{Question, ROWS_MAX, Report},
-    statistics::Statistics,
-};
+use self::report::{Question, ROWS_MAX, Report};
 use crate::{
     Inner,
     change::rejection::Rejection,
@@ -29,34 +27,28 @@ use crate::{
     },
 };
 
-/// Begins the question to other nodes. It is as long as the id of a rate limit's counter.
-const QUESTION: &[u8; 16] = b"traffic figures ";
 const NAME_BYTES_MAX: usize = 256;
 /// For so many seconds after the first start, an hour's chart would be nearly empty.
 const YOUNG_SECONDS: u64 = 900;
 const DAY_SECONDS: u64 = 86_400;
 
-/// Answers another node's question; `None` if it is about something else.
-pub(crate) fn answer(
-    views: &Views,
-    statistics: Option<&Statistics>,
-    node: u64,
-    source: Option<&dyn Source>,
-    scope: &Scope,
-    question: &[u8],
-) -> Option<Vec<u8>> {
-    let Ok(question) = Question::decode(question.strip_prefix(QUESTION)?) else { return Some(Vec::new()) };
+/// This node's [`Report`].
+pub(crate) fn answer(inner: &Inner, scope: &Scope, body: &[u8]) -> Reply {
+    let question = Question::decode(body).map_err(|_| Unanswered::Failed)?;
+    let views = &inner.store.views;
+    let source = inner.recent_records();
+
     // Health is judged all the time, and must not depend on a disk.
-    let statistics = statistics.filter(|_| !question.is_about_health);
+    let statistics = inner.hooks.statistics.as_deref().filter(|_| !question.is_about_health);
     let mut report = Report::of_node(&views.traffic, statistics, &views.routes.load_full(), scope, &question);
-    report.nodes.push(node);
+    report.nodes.push(inner.store.replica.node_id());
     match question.is_about_health {
         true => report.problems = health::problems(views, scope, &question.services),
         false => {
             report.failing_exports = source.filter(|_| *scope == Scope::All).map(Source::warnings).unwrap_or_default()
         }
     }
-    Some(report.encode_to_vec())
+    Ok(report.encode_to_vec())
 }
 
 /// The figures of all nodes that answer.
@@ -150,8 +142,9 @@ async fn ask(inner: &Inner, scope: &Scope, question: &Question) -> Result<(Repor
         known.iter().filter(|(_, since)| since.elapsed() < SKIP_SILENT).map(|(node, _)| *node).collect()
     };
     let mut silent = skipped.clone();
-    let asked = scope::limit(scope, [&QUESTION[..], &question.encode_to_vec()].concat());
-    let answers = replica.inspect(&asked, &mut silent).await;
+    let body = question.encode_to_vec();
+    let request = scope::limit(scope, question::Question::Traffic, &body);
+    let outcomes = replica.ask_unless_silent(&request, &mut silent).await;
     inner.silent_nodes.lock().await.extend(silent.difference(&skipped).map(|node| (*node, Instant::now())));
     let id = |id: u64| if *scope == Scope::All { format!("{id:016x}") } else { "(withheld)".to_owned() };
     let age = inner.store.now().unix().unsigned_abs().saturating_sub(question.since);
@@ -168,7 +161,7 @@ async fn ask(inner: &Inner, scope: &Scope, question: &Question) -> Result<(Repor
         report.warnings.iter_mut().for_each(|warning| *warning = format!("node {node} {warning}"));
         Some(report)
     };
-    let report = Report::of_all(answers.into_iter().filter_map(read), question);
+    let report = Report::of_all(outcomes.into_iter().filter_map(|(_, outcome)| read(outcome.ok()?)), question);
     let missing = replica.known_members().into_iter().filter(|member| !report.nodes.contains(&member.id));
     let missing = missing.map(|member| id(member.id)).collect();
     Ok((report, missing))

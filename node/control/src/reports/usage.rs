@@ -8,11 +8,11 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use octelium_actors::Views;
 use octelium_api::control::{SummarizeUsageRequest, SummarizeUsageResponse};
-use octelium_consensus::state::usage::OTHER;
+use octelium_consensus::{question::Question, state::usage::OTHER};
 use tokio::{runtime::Handle, time::timeout};
 use tonic::Code;
 
@@ -20,30 +20,30 @@ use self::query::Query;
 use super::scope::{self, Scope};
 use crate::{Inner, change::rejection::Rejection};
 
-/// Asks a node to flush. It is as long as the id of a rate limit's counter, so that an older node answers with nothing.
-const QUESTION: &[u8; 16] = b"flush accounting";
 /// A node answers within this time, before the asking node gives up on it.
 const FLUSH_WITHIN: Duration = Duration::from_millis(1_500);
 
-/// Flushes budgets and usage, on a blocking thread. The answer is one byte if the log doesn't have them. `None`: it is another question.
-pub(crate) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
-    if question != QUESTION {
-        return removal::answer(views, question);
-    }
+/// Flushes budgets and usage, on a blocking thread. The answer is one byte if the log doesn't have them.
+pub(crate) fn answer(views: &Views) -> Vec<u8> {
     let flushing = async { timeout(FLUSH_WITHIN, views.budgets.flush()).await };
-    Some(match Handle::current().block_on(flushing) {
+    match Handle::current().block_on(flushing) {
         Ok(true) => Vec::new(),
         _ => vec![0],
-    })
+    }
 }
 
 /// Brings this node's state up to what all nodes have settled. Returns warnings about what is missing.
 pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
     let replica = &inner.store.replica;
-    let mut silent = BTreeSet::new();
-    let late = replica.inspect(QUESTION, &mut silent).await.iter().filter(|answer| !answer.is_empty()).count();
-    let mut warnings: Vec<_> =
-        silent.iter().map(|id| format!("node {id:016x} doesn't answer, so its latest usage may be missing")).collect();
+    let mut warnings = Vec::new();
+    let mut late = 0;
+    for (id, outcome) in replica.ask_all(&Question::FlushAccounting.with(&[])).await {
+        match outcome {
+            Ok(answer) => late += usize::from(!answer.is_empty()),
+            Err(why) => warnings.push(format!("node {id:016x} {why}, so its latest usage may be missing")),
+        }
+    }
+
     if late > 0 {
         warnings.push(format!(
             "the latest usage of {late} of the nodes is missing: recording it needs a quorum, and all nodes upgraded"

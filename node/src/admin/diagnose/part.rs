@@ -17,8 +17,6 @@ use crate::{
     telemetry::{metrics::Sources, recent_log::RecentLog, redact::OMITTED},
 };
 
-/// An older node takes it for the id of a counter.
-pub const QUESTION: &[u8; 16] = b"diagnose node   ";
 const SERIES_PER_METRIC_MAX: usize = 200;
 const BYTES_MAX: u64 = 32 << 20;
 /// The settings that are shown although they aren't numbers, booleans or durations.
@@ -40,9 +38,9 @@ pub struct Part {
     log: String,
 }
 
-/// Answers another node's question; `None` if it is about something else.
-pub fn answer(served: &Served, question: &[u8]) -> Option<Vec<u8>> {
-    let part = (question == QUESTION).then(|| Part::of(served).encode_to_vec())?;
+/// This node's part, compressed for another node.
+pub fn answer(served: &Served) -> Option<Vec<u8>> {
+    let part = Part::of(served).encode_to_vec();
     let mut answer = Vec::new();
     GzEncoder::new(&part[..], Compression::fast()).read_to_end(&mut answer).ok()?;
     Some(answer)

@@ -1,10 +1,12 @@
-//! How far a node is with its uploads, and how others ask about that. An older node answers with nothing.
+//! How far a node is with its uploads, and how others ask about that.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use octelium_api::control::archive_status::Records;
-use octelium_consensus::{Member, Replica};
+use octelium_consensus::{
+    Member, Replica,
+    question::{Outcome, Question, Unanswered},
+};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
@@ -14,9 +16,6 @@ use tokio::{
 
 use super::configured;
 
-const PROGRESS: &[u8; 16] = b"archive progress";
-/// Also has the node close its open files, and upload them without a pause.
-const FLUSH: &[u8; 16] = b"flush to archive";
 /// An upload can outlast a question between nodes, so its end is polled.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
@@ -80,29 +79,26 @@ impl Memory {
     }
 }
 
-/// `None`: it is another question.
-pub(crate) fn answer(memory: &Memory, backup_turns: &Semaphore, question: &[u8]) -> Option<Vec<u8>> {
-    if question == FLUSH {
-        memory.ask_for_flush();
-    } else if question != PROGRESS {
-        return None;
-    }
+pub(crate) fn answer_flush(memory: &Memory, backup_turns: &Semaphore) -> Vec<u8> {
+    memory.ask_for_flush();
+    answer_progress(memory, backup_turns)
+}
+
+pub(crate) fn answer_progress(memory: &Memory, backup_turns: &Semaphore) -> Vec<u8> {
     // First, so that the records of a flush that has ended show its outcome.
     let is_flushing = memory.is_flushing();
     let is_busy = backup_turns.available_permits() == 0;
-    Some(Answer { records: Some(memory.records()), is_flushing, is_busy }.encode_to_vec())
+    Answer { records: Some(memory.records()), is_flushing, is_busy }.encode_to_vec()
 }
 
-async fn ask(replica: &Replica, member: &Member, question: &[u8]) -> Option<Answer> {
-    Answer::decode(replica.inspect_one(member, question).await.ok()?).ok()
+fn read(outcome: Outcome) -> Option<Answer> {
+    Answer::decode(outcome.ok()?).ok()
 }
 
+/// A member without an answer shows as unreachable. It doesn't count as busy, or one lost node would stop all backups.
 async fn ask_all(replica: &Replica) -> Vec<(u64, Answer)> {
-    let members = replica.known_members().into_iter();
-    join_all(
-        members.map(|member| async move { (member.id, ask(replica, &member, PROGRESS).await.unwrap_or_default()) }),
-    )
-    .await
+    let outcomes = replica.ask_all(&Question::ArchiveProgress.with(&[])).await;
+    outcomes.into_iter().map(|(id, outcome)| (id, read(outcome).unwrap_or_default())).collect()
 }
 
 /// One for each member.
@@ -118,14 +114,27 @@ pub(super) async fn is_busy_elsewhere(replica: &Replica) -> bool {
 /// Has a member upload all its records. Nothing can be had from one that doesn't answer. The error says why some are left.
 pub(crate) async fn settle(replica: &Replica, member: &Member, within: Duration) -> Result<(), String> {
     let is_archived = configured(&replica.state()).is_some_and(|archive| archive.records);
-    // A busy node may miss the first question's deadline.
-    if !is_archived || (ask(replica, member, FLUSH).await.is_none() && ask(replica, member, FLUSH).await.is_none()) {
+    if !is_archived {
         return Ok(());
     }
+
+    let flush = Question::FlushArchive.with(&[]);
+    let outcome = match replica.ask(member, &flush).await {
+        // A busy node may miss the first question's deadline.
+        Err(Unanswered::Silent(_)) => replica.ask(member, &flush).await,
+        outcome => outcome,
+    };
+    match outcome {
+        Ok(_) => {}
+        Err(Unanswered::Silent(_) | Unanswered::TooOld) => return Ok(()),
+        Err(why @ (Unanswered::Starting | Unanswered::Failed)) => return Err(format!("it {why}")),
+    }
+
+    let progress = Question::ArchiveProgress.with(&[]);
     let deadline = Instant::now() + within;
     while Instant::now() < deadline {
         sleep(ASK_EVERY).await;
-        if let Some(Answer { records, is_flushing: false, .. }) = ask(replica, member, PROGRESS).await {
+        if let Some(Answer { records, is_flushing: false, .. }) = read(replica.ask(member, &progress).await) {
             let error = records.unwrap_or_default().error;
             return if error.is_empty() { Ok(()) } else { Err(error) };
         }

@@ -6,10 +6,12 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use octelium_api::control::rotation::{Pending, Step};
-use octelium_consensus::{Error, Level, Member, SealingKey, State};
+use octelium_consensus::{
+    Error, Level, Member, SealingKey, State,
+    question::{Question, Reply, Unanswered},
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 use super::{
     Authorities,
@@ -17,8 +19,6 @@ use super::{
 };
 use crate::Inner;
 
-/// The text of the new sealing key may follow.
-const QUESTION: &[u8; 16] = b"rotation of keys";
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 const AWAY: &str = "start it, or take it out with `octeliumctl delete node`";
 
@@ -95,8 +95,12 @@ async fn do_step(inner: &Inner, authorities: &Arc<dyn Authorities>, state: Arc<S
 }
 
 /// Answers the question of another node, or of this one. It blocks.
-pub fn answer(state: &State, sealing: &SealingKey, progress: &Progress, question: &[u8]) -> Option<Vec<u8>> {
-    let offered = std::str::from_utf8(question.strip_prefix(QUESTION)?).ok().and_then(SealingKey::parse);
+pub fn answer(inner: &Inner, key: &[u8]) -> Reply {
+    let state = &inner.store.state();
+    let sealing = &inner.store.sealing;
+    let progress = &inner.rotation.progress;
+
+    let offered = std::str::from_utf8(key).ok().and_then(SealingKey::parse);
     let mut report = Report { turn: turn(state).unwrap_or_default().to_owned(), ..Report::default() };
     let wanted = Record::read(state, sealing).filter(Record::is_under_way).and_then(|record| record.sealing_key);
     if let Some(Err(error)) = offered.filter(|key| Some(key.id()) == wanted).map(|key| sealing.add(&key)) {
@@ -111,7 +115,7 @@ pub fn answer(state: &State, sealing: &SealingKey, progress: &Progress, question
     if report.obstacle.is_empty() {
         report.obstacle.clone_from(&progress.leading.lock());
     }
-    serde_json::to_vec(&report).ok()
+    serde_json::to_vec(&report).map_err(|_| Unanswered::Failed)
 }
 
 /// How far a member is with the record's step. If it lacks the new sealing key, it gets it from here.
@@ -134,14 +138,13 @@ pub async fn visit(inner: &Inner, record: &Record, member: &Member) -> Result<Re
 }
 
 async fn ask(inner: &Inner, record: &Record, member: &Member, key: &str) -> Result<Report, String> {
-    let (replica, question) = (&inner.store.replica, Zeroizing::new([&QUESTION[..], key.as_bytes()].concat()));
-    let answer = replica.inspect_one(member, &question).await;
-    let answer = answer.map_err(|reason| format!("it doesn't answer ({reason}): {AWAY}"))?;
-    match serde_json::from_slice::<Report>(&answer) {
+    let outcome = inner.store.replica.ask(member, &Question::KeyRotation.with(key.as_bytes())).await;
+    match outcome.and_then(|answer| serde_json::from_slice::<Report>(&answer).map_err(|_| Unanswered::Failed)) {
         Ok(report) if report.turn == record.turn() => Ok(report),
         Ok(_) => Err(String::new()),
-        Err(_) if is_too_old(inner, member).await => Err("it runs an older version: upgrade it".to_owned()),
-        Err(_) => Err("it is starting".to_owned()),
+        Err(Unanswered::Silent(reason)) => Err(format!("it doesn't answer ({reason}): {AWAY}")),
+        Err(why @ Unanswered::TooOld) => Err(format!("it {why}: upgrade it")),
+        Err(why @ (Unanswered::Starting | Unanswered::Failed)) => Err(format!("it {why}")),
     }
 }
 

@@ -16,8 +16,6 @@ use prost::Message;
 
 use crate::reports::{access_log::Source, models, traffic::health};
 
-/// It is as long as the id of a rate limit's counter, so that an older node answers with nothing.
-pub const QUESTION: &[u8; 16] = b"events of a node";
 /// It must fit into a message between nodes.
 const REPORT_BYTES_MAX: usize = 512 << 10;
 const ITEMS_MAX: usize = 16;
@@ -83,11 +81,8 @@ fn memory(node: u64) -> Option<Finding> {
     })
 }
 
-/// Answers another node's question; `None` if it is about something else.
-pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>, question: &[u8]) -> Option<Vec<u8>> {
-    if question != QUESTION {
-        return None;
-    }
+/// This node's [`Report`].
+pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>) -> Vec<u8> {
     let mut findings: Vec<_> = source.map(Source::warnings).unwrap_or_default().into_iter().map(export).collect();
     findings.extend(memory(node));
     let (routes, mut seen) = (views.routes.load_full(), HashSet::new());
@@ -106,7 +101,7 @@ pub(crate) fn answer(views: &Views, node: u64, source: Option<&dyn Source>, ques
         bytes <= REPORT_BYTES_MAX
     });
     let (is_partial, up_seconds) = (findings.len() < count, views.traffic.age().as_secs());
-    Some(Report { node: Some(node), up_seconds, findings, is_partial }.encode_to_vec())
+    Report { node: Some(node), up_seconds, findings, is_partial }.encode_to_vec()
 }
 
 /// One event stands for all nodes and signals, so it goes by the receiver, which the sentence has in backticks.

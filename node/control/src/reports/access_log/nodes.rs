@@ -8,7 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use octelium_consensus::Member;
+use octelium_consensus::{
+    Member,
+    question::{Outcome, Question, Request, Unanswered},
+};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::{
@@ -26,8 +29,8 @@ use crate::{
 
 /// The answer of a node that has no room for another scan. It is no valid message.
 pub const BUSY: &[u8] = b"\0busy";
-/// A question without a valid message, which a node of any version answers at once.
-const PROBE: &[u8] = b"read access log \0";
+/// A body without a valid message, which a node of any version answers at once.
+pub const PROBE: &[u8] = b"\0";
 /// Gives a busy node time to finish a search before it is asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The questions that a node asks at once, and the scans that it runs at once for all nodes.
@@ -90,14 +93,15 @@ pub struct Answers {
     pub by_node: Vec<(u64, Bytes)>,
     /// About the nodes that are left out.
     pub warnings: Vec<String>,
-    pub has_silent_node: bool,
+    pub has_missing_node: bool,
 }
 
-/// Sends each node the question for its ID, if there is one.
+/// Sends each node the question with the body for its ID, if there is one.
 pub async fn ask(
     inner: &Inner,
     reader: &Reader,
-    question: &(dyn Fn(u64) -> Option<Vec<u8>> + Sync),
+    question: Question,
+    body_for: &(dyn Fn(u64) -> Option<Vec<u8>> + Sync),
 ) -> Result<Answers, Rejection> {
     let own = inner.searches.turn_of(reader);
     let waiting = async {
@@ -111,54 +115,57 @@ pub async fn ask(
     let _turns = timeout(TURN_WITHIN, waiting).await.map_err(full)?;
     let mut asking = Vec::new();
     for member in inner.store.replica.known_members() {
-        let Some(question) = question(member.id) else { continue };
-        let question = scope::limit(&reader.scope, question);
-        asking.push(async move { (member.id, ask_one(inner, &member, &question).await) });
+        let Some(body) = body_for(member.id) else { continue };
+        asking.push(async move {
+            let request = scope::limit(&reader.scope, question, &body);
+            (member.id, ask_one(inner, &member, &request).await)
+        });
     }
     let mut all = Answers::default();
-    for (node, answer) in join_all(asking).await {
-        all.has_silent_node |= answer.is_none();
-        match answer {
-            Some(answer) if answer.is_empty() => all.warnings.push(NO_RECORDS.to_owned()),
-            Some(answer) => all.by_node.push((node, answer)),
-            None if reader.is_limited() => all.warnings.push(scope::NODE_MISSING.to_owned()),
-            None => all.warnings.push(format!("node {node:016x} doesn't answer: its records are missing")),
+    for (node, outcome) in join_all(asking).await {
+        all.has_missing_node |= outcome.is_err();
+        match outcome {
+            Ok(answer) if answer.is_empty() => all.warnings.push(NO_RECORDS.to_owned()),
+            Ok(answer) => all.by_node.push((node, answer)),
+            Err(_) if reader.is_limited() => all.warnings.push(scope::NODE_MISSING.to_owned()),
+            Err(why) => all.warnings.push(format!("node {node:016x} {why}: its records are missing")),
         }
     }
-    if all.by_node.is_empty() && !all.has_silent_node {
+    if all.by_node.is_empty() && !all.has_missing_node {
         return Err(Rejection::new(Code::FailedPrecondition, NO_RECORDS));
     }
     all.warnings = distinct(all.warnings);
     Ok(all)
 }
 
-async fn ask_one(inner: &Inner, member: &Member, question: &[u8]) -> Option<Bytes> {
+async fn ask_one(inner: &Inner, member: &Member, request: &Request<'_>) -> Outcome {
     {
         let mut silent = inner.silent_nodes.lock().await;
         silent.retain(|_, since| since.elapsed() < SKIP_SILENT);
         if silent.contains_key(&member.id) {
-            return None;
+            return Err(Unanswered::Silent("it was silent before".to_owned()));
         }
     }
     let asking = async {
         let mut has_failed = false;
         loop {
-            match inner.store.replica.inspect_one(member, question).await {
+            match inner.store.replica.ask(member, request).await {
                 Ok(answer) if answer == BUSY => sleep(RETRY_AFTER).await,
                 // A cold disk or one caller's slow scan must not keep a node out of all searches that follow.
-                Err(_) if !has_failed => {
+                Err(Unanswered::Silent(_)) if !has_failed => {
                     has_failed = true;
                     sleep(RETRY_AFTER).await;
-                    if inner.store.replica.inspect_one(member, PROBE).await.is_err() {
+                    let probed = inner.store.replica.ask(member, &Question::ReadRecords.with(PROBE)).await;
+                    if matches!(probed, Err(Unanswered::Silent(_))) {
                         inner.silent_nodes.lock().await.insert(member.id, Instant::now());
-                        return None;
+                        return probed;
                     }
                 }
-                answer => return answer.ok(),
+                outcome => return outcome,
             }
         }
     };
-    timeout(ANSWER_WITHIN, asking).await.ok()?
+    timeout(ANSWER_WITHIN, asking).await.map_err(|error| Unanswered::Silent(error.to_string()))?
 }
 
 /// Works on the answers on a thread that may block.

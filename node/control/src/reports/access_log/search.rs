@@ -5,11 +5,12 @@ use std::cmp::Reverse;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use octelium_api::control::{AccessLogPage, ReadAccessLogRequest, ReadAccessLogResponse};
+use octelium_consensus::question::Question;
 use octelium_records::access::Position;
 use prost::Message;
 
 use super::{
-    PAGE_BYTES_MAX, READ, Reader, Source, check_request,
+    PAGE_BYTES_MAX, Reader, Source, check_request,
     newest::RECORDS_MAX,
     nodes::{self, Answers},
     scan::{self, Progress, Start, Step},
@@ -89,8 +90,8 @@ pub async fn page(inner: &Inner, reader: &Reader, mut request: ReadAccessLogRequ
         request.before = after.map(|after| timestamp(after.nanos.saturating_add((after.id > 0).into())));
     }
     let start = Start { after: scan::encode(after), own: own.clone() };
-    let question = [&READ[..], &request.encode_to_vec(), &start.encode_to_vec()].concat();
-    let answers = nodes::ask(inner, reader, &|_| Some(question.clone())).await?;
+    let body = [request.encode_to_vec(), start.encode_to_vec()].concat();
+    let answers = nodes::ask(inner, reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
     let now = (inner.hooks.clock.wall)();
     let selection = Selection::new(filter.clone(), &reader.scope, now);
     let again = match own {
@@ -111,7 +112,7 @@ struct Merge {
 }
 
 impl Merge {
-    fn page(&self, Answers { by_node, mut warnings, has_silent_node }: Answers) -> Page {
+    fn page(&self, Answers { by_node, mut warnings, has_missing_node }: Answers) -> Page {
         let (mut records, mut pages, mut reports) = (Vec::new(), Vec::new(), Vec::new());
         for (node, answer) in by_node {
             let Ok(mut page) = AccessLogPage::decode(&*answer) else { continue };
@@ -149,7 +150,7 @@ impl Merge {
             since: Some(timestamp(since)),
             until: Some(timestamp(until)),
         };
-        Page { response, is_partial: has_silent_node || reports.iter().any(|(_, progress)| progress.is_indexing) }
+        Page { response, is_partial: has_missing_node || reports.iter().any(|(_, progress)| progress.is_indexing) }
     }
 
     /// Applies what that node has ignored.

@@ -7,11 +7,12 @@ use std::{
 
 use octelium_actors::traffic::Outcome;
 use octelium_api::control::{AccessLogFilter, SummarizeAccessLogResponse, Traffic};
+use octelium_consensus::question::Question;
 use octelium_records::access::Position;
 use prost::Message;
 
 use super::{
-    NO_RECORDS, PAGE_BYTES_MAX, Reader, SUMMARIZE, Source, has_records, nodes,
+    NO_RECORDS, PAGE_BYTES_MAX, Reader, Source, has_records, nodes,
     scan::{self, Progress, Start, Step},
     selection::{self, Selection, timestamp},
 };
@@ -113,7 +114,7 @@ pub async fn of_all(
     if !has_start {
         filter.since_milliseconds = selection.now.abs_diff(until) / 1_000_000 + WINDOW_MILLISECONDS;
     }
-    let question = [&SUMMARIZE[..], &filter.encode_to_vec()].concat();
+    let question = filter.encode_to_vec();
     // Joined messages decode as one, with the groups of all rounds and the period of the last.
     let mut answered = BTreeMap::<u64, Vec<u8>>::new();
     let mut unfinished = BTreeMap::<u64, Progress>::new();
@@ -123,7 +124,7 @@ pub async fn of_all(
             let after = if answered.is_empty() { Vec::new() } else { unfinished.get(&node)?.next.clone() };
             Some([&question[..], &Start { after, own: None }.encode_to_vec()].concat())
         };
-        let answers = nodes::ask(inner, reader, &question_for).await?;
+        let answers = nodes::ask(inner, reader, Question::SumRecords, &question_for).await?;
         warnings.extend(answers.warnings);
         unfinished.clear();
         for (node, answer) in answers.by_node {

@@ -9,11 +9,12 @@ use octelium_api::control::{
     AccessLogFilter,
     task_step::{Outcome, Type},
 };
+use octelium_consensus::question::Question;
 use octelium_records::access::Position;
 use prost::Message;
 
 use super::{
-    PAGE_BYTES_MAX, Reader, SUM_TASK, Source, TaskRecord, nodes,
+    PAGE_BYTES_MAX, Reader, Source, TaskRecord, nodes,
     scan::{self, Progress, Start, Step},
     selection::Selection,
 };
@@ -79,7 +80,7 @@ pub(super) fn of_node(source: &dyn Source, selection: &Selection, after: Option<
 impl TaskTotals {
     /// `filter.task` is an ID.
     pub async fn read(inner: &Inner, reader: &Reader, filter: &AccessLogFilter) -> Result<Self, Rejection> {
-        let (question, own) = ([&SUM_TASK[..], &filter.encode_to_vec()].concat(), reader.owner(inner));
+        let (question, own) = (filter.encode_to_vec(), reader.owner(inner));
         let since = filter.since.map_or(0, |since| since.seconds.saturating_mul(1_000_000_000));
         let (mut all, mut bytes, began) = (Self::default(), 0, Instant::now());
         // Where each node goes on. In the first round, all are asked.
@@ -89,7 +90,7 @@ impl TaskTotals {
                 let after = if unfinished.is_empty() { Vec::new() } else { unfinished.get(&node)?.clone() };
                 Some([&question[..], &Start { after, own: own.clone() }.encode_to_vec()].concat())
             };
-            let answers = nodes::ask(inner, reader, &question_for).await?;
+            let answers = nodes::ask(inner, reader, Question::SumTask, &question_for).await?;
             all.warnings.extend(answers.warnings);
             unfinished.clear();
             for (node, answer) in answers.by_node {

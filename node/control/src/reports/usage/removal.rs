@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use octelium_actors::Views;
-use octelium_consensus::{Member, Replica};
+use octelium_consensus::{
+    Member, Replica,
+    question::{Question, Unanswered},
+};
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep, timeout},
@@ -11,8 +14,6 @@ use tokio::{
 
 use super::FLUSH_WITHIN;
 
-/// Asks for the number of calls in flight. As with [`super::QUESTION`], an older node answers with nothing.
-const QUESTION: &[u8; 16] = b"count open calls";
 /// The longest wait for calls to end.
 const WAIT: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(100);
@@ -26,15 +27,15 @@ pub(crate) enum Uncharged {
     Calls(u64),
     #[error("has usage that it can't report now")]
     Usage,
+    #[error("is starting and may have unreported usage")]
+    Starting,
 }
 
-/// Runs on a blocking thread. `None`: it is another question.
-pub(super) fn answer(views: &Views, question: &[u8]) -> Option<Vec<u8>> {
-    (question == QUESTION).then(|| {
-        let calls = Handle::current().block_on(async { timeout(FLUSH_WITHIN, views.budgets.calls_in_flight()).await });
-        // A node that can't count can't flush either.
-        calls.map_or_else(|_| Vec::new(), |calls| (calls as u64).to_be_bytes().into())
-    })
+/// The number of calls in flight. It blocks.
+pub(crate) fn answer(views: &Views) -> Vec<u8> {
+    let calls = Handle::current().block_on(async { timeout(FLUSH_WITHIN, views.budgets.calls_in_flight()).await });
+    // No bytes mean a failure. After an error, 0.5.0 would take this node for gone, and remove it without a flush.
+    calls.map_or_else(|_| Vec::new(), |calls| (calls as u64).to_be_bytes().into())
 }
 
 /// Waits briefly until the log has all of the member's calls. Nothing can be had from one that doesn't answer.
@@ -52,11 +53,23 @@ pub(crate) async fn settle(replica: &Replica, member: &Member) -> Result<(), Unc
 
 /// It counts first, so that a call that ends meanwhile is flushed. `None` without an answer.
 async fn ask(replica: &Replica, member: &Member) -> Option<Result<(), Uncharged>> {
-    let counted = replica.inspect_one(member, QUESTION).await.ok()?;
-    let is_flushed = replica.inspect_one(member, super::QUESTION).await.is_ok_and(|answer| answer.is_empty());
-    Some(match counted[..].try_into().map_or(0, u64::from_be_bytes) {
-        0 if is_flushed => Ok(()),
-        0 => Err(Uncharged::Usage),
-        calls => Err(Uncharged::Calls(calls)),
+    let calls = match replica.ask(member, &Question::OpenCalls.with(&[])).await {
+        Ok(count) => count[..].try_into().ok().map(u64::from_be_bytes),
+        // It can't count, but may know how to flush.
+        Err(Unanswered::TooOld) => Some(0),
+        Err(Unanswered::Failed) => None,
+        Err(Unanswered::Starting) => return Some(Err(Uncharged::Starting)),
+        Err(Unanswered::Silent(_)) => return None,
+    };
+    let is_flushed = match replica.ask(member, &Question::FlushAccounting.with(&[])).await {
+        Ok(answer) => answer.is_empty(),
+        // A node that doesn't know the question keeps no accounts.
+        Err(why) => why == Unanswered::TooOld,
+    };
+
+    Some(match calls {
+        Some(0) if is_flushed => Ok(()),
+        Some(0) | None => Err(Uncharged::Usage),
+        Some(calls) => Err(Uncharged::Calls(calls)),
     })
 }
