@@ -1,7 +1,7 @@
 //! A node under a limit of memory that the kernel enforces.
 
 use std::{
-    fs,
+    fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::{
@@ -26,31 +26,59 @@ use crate::{
     support::{
         http::{get, post},
         process::command,
-        skip::skip_without_data,
+        skip::skip,
         until,
     },
 };
 
 const LIMIT_BYTES: usize = 512 << 20;
+/// The bound in `docs/src/overload.md`.
+const PEAK_BYTES_MAX: usize = LIMIT_BYTES + LIMIT_BYTES / 10;
 const LOAD_FOR: Duration = Duration::from_secs(20);
 
-/// A control group below that of this process, which is removed when it is dropped.
+/// A control group in which a new one can have a limit of memory.
+#[derive(Debug, PartialEq)]
+enum Parent {
+    Version1(PathBuf),
+    Version2(PathBuf),
+}
+
+impl Parent {
+    /// `groups` is the text of `/proc/self/cgroup`.
+    fn find(mount: &Path, groups: &str) -> Option<Self> {
+        let own = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1));
+        if let Some(path) = own(":memory:/") {
+            return Some(Self::Version1(mount.join("memory").join(path)));
+        }
+
+        // In version 2, only the root can both have processes and limit its children. So this is usually a group above our own.
+        let limits_children = |group: &&Path| {
+            let controllers = fs::read_to_string(group.join("cgroup.subtree_control")).unwrap_or_default();
+            controllers.split_whitespace().any(|name| name == "memory")
+        };
+        mount.join(own("0::/")?).ancestors().find(limits_children).map(|group| Self::Version2(group.to_owned()))
+    }
+}
+
+/// A new control group, which is removed when it is dropped. No other group is changed.
 struct Group(PathBuf);
 
 impl Group {
-    fn new() -> Option<Self> {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        let own = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1));
-        let (parent, limit, swap) = match own(":memory:/") {
-            Some(path) => (Path::new("/sys/fs/cgroup/memory").join(path), "memory.limit_in_bytes", "memory.swappiness"),
-            None => (Path::new("/sys/fs/cgroup").join(own("0::/")?), "memory.max", "memory.swap.max"),
+    fn new() -> io::Result<Self> {
+        let groups = fs::read_to_string("/proc/self/cgroup")?;
+        let (parent, limit, swap) = match Parent::find(Path::new("/sys/fs/cgroup"), &groups) {
+            Some(Parent::Version1(parent)) => (parent, "memory.limit_in_bytes", "memory.swappiness"),
+            Some(Parent::Version2(parent)) => (parent, "memory.max", "memory.swap.max"),
+            None => return Err(io::Error::other("no group above it has `memory` in cgroup.subtree_control")),
         };
         let path = parent.join(format!("octelium-test-{}", std::process::id()));
-        fs::create_dir(&path).ok()?;
+        fs::create_dir(&path)?;
+
         let group = Self(path);
-        fs::write(group.0.join(limit), LIMIT_BYTES.to_string()).ok()?;
+        fs::write(group.0.join(limit), LIMIT_BYTES.to_string()).expect("the test's own group takes a limit");
+        // A kernel without swap lacks this file.
         fs::write(group.0.join(swap), "0").ok();
-        Some(group)
+        Ok(group)
     }
 
     /// Runs the node inside it.
@@ -95,9 +123,28 @@ async fn insist(node: SocketAddr, request: Arc<[u8]>, refused: Arc<AtomicUsize>)
     }
 }
 
+#[test]
+fn the_parent_is_the_nearest_group_that_limits_its_children() {
+    let mount = tempfile::tempdir().unwrap();
+    let path = |group: &str| mount.path().join(group);
+    let find = |groups: &str| Parent::find(mount.path(), groups);
+    assert_eq!(find("0::/"), None);
+
+    for (group, controllers) in [("", "memory pids\n"), ("slice", "cpu memory\n"), ("slice/job", "")] {
+        fs::create_dir_all(path(group)).unwrap();
+        fs::write(path(group).join("cgroup.subtree_control"), controllers).unwrap();
+    }
+    assert_eq!(find("0::/"), Some(Parent::Version2(path(""))));
+    assert_eq!(find("0::/slice/job"), Some(Parent::Version2(path("slice"))));
+    assert_eq!(find("4:memory:/job\n0::/"), Some(Parent::Version1(path("memory/job"))));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
-    let Some(group) = Group::new() else { return skip_without_data("it can't make a control group for memory") };
+    let group = match Group::new() {
+        Ok(group) => group,
+        Err(error) => return skip(&format!("it needs root and a control group for memory: {error}")),
+    };
     let stage = Stage::start(group.command(), &["--workers", "4"], true).await;
     assert_eq!(stage.gauge("limit_bytes").await, LIMIT_BYTES);
     stage.fill_cache(40).await;
@@ -143,6 +190,7 @@ async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
     assert!(callers.try_join_next().is_none(), "a caller got something else than a refusal");
     assert!(refused[..2].iter().all(|count| *count > 0) && errors.contains("refuses large requests"));
     // Version 1 wouldn't kill for what is in sockets. A burst may fill them for a moment.
+    assert!(peak <= PEAK_BYTES_MAX, "the node used {} MiB", peak >> 20);
     assert!(stage.gauge("used_bytes").await < LIMIT_BYTES);
 
     drop(readers);
