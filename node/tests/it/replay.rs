@@ -7,9 +7,10 @@ use octelium_api::{
     Kind,
     control::{GetRotationRequest, rotation::Step},
 };
+use octelium_node::config::Settings;
 
 use crate::{
-    fixtures::replay::{RELEASES, start},
+    fixtures::replay::{RELEASES, start, start_with},
     support::{
         api::Api,
         http::{Connection, get},
@@ -39,6 +40,19 @@ async fn a_data_directory_of_format_1_serves_what_it_held() {
 async fn the_rules_and_scripts_that_0_2_0_stored_decide_as_they_did() {
     serves("0.2.0", &[("rules", "/", 200), ("rules", "/cel", 403), ("rules", "/rego", 403), ("rules", "/lua", 418)])
         .await;
+}
+
+#[tokio::test]
+async fn a_member_starts_with_the_key_that_0_5_0_sealed() {
+    let settings = Settings {
+        sealing_key_wrap: Some(vec!["base64".to_owned()]),
+        sealing_key_unwrap: Some(vec!["base64".to_owned(), "-d".to_owned()]),
+        ..Settings::default()
+    };
+
+    // A node that can't open the key in `cluster/node.pem` doesn't start.
+    let (node, _directory) = start_with("wrapped", "octelium.localhost", settings, |_| {}).await;
+    node.stop().await.unwrap();
 }
 
 #[tokio::test]
