@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use octelium_api::level::Level;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -16,12 +17,16 @@ use crate::invariants::held_back::Attempt;
 /// Its name, and the manifest that uses it. A rotation has none.
 type Feature = (&'static str, Option<String>);
 
+/// A manifest for each level that 0.5.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
+const AFTER_0_5: [&str; (Level::CURRENT.0 - Level::TASKS.0) as usize] = [];
+
 /// What an upgrade can begin with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
     V0_2,
     V0_3,
     V0_4,
+    V0_5,
 }
 
 impl Release {
@@ -33,7 +38,8 @@ impl Release {
             Some("0.2.0") => Ok(Self::V0_2),
             Some("0.3.0") => Ok(Self::V0_3),
             Some("0.4.0") => Ok(Self::V0_4),
-            _ => bail!("{} is none of the releases 0.2.0, 0.3.0 and 0.4.0", program.display()),
+            Some("0.5.0") => Ok(Self::V0_5),
+            _ => bail!("{} is none of the releases 0.2.0 to 0.5.0", program.display()),
         }
     }
 }
@@ -49,13 +55,21 @@ pub async fn run(
     from: Release,
     length: Duration,
 ) -> Result<()> {
+    if from == Release::V0_5 {
+        // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
+        let added = all(features, Release::V0_4);
+        for feature in &added[..added.len() - AFTER_0_5.len()] {
+            patiently(PATIENCE, async || attempt(features, feature, 0, 0).await).await.context(feature.0)?;
+        }
+    }
+
     let (all, count) = (all(features, from), nodes.len());
     for node in 0..count {
         let (old, until) = (count - node, Instant::now() + length / u32::try_from(count)?);
         tokio::select! {
             made = faults.until(nodes, until) => made?,
-            // The first `node` nodes are upgraded.
-            () = keep_trying(features, &all, node, old), if node > 0 => {}
+            // The first `node` nodes are upgraded. With nothing to try, this branch would end the faults at once.
+            () = keep_trying(features, &all, node, old), if node > 0 && !all.is_empty() => {}
         }
         faults.make(nodes, Fault::Upgrade, node).await?;
         // Nothing is wrong now, so each answer must be the one that is due. The history says if it isn't.
@@ -85,10 +99,13 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
         all.extend(include_str!("upgrade/after-0.2.0.yaml").split("---\n").map(feature));
         all.push(("rotation", None));
     }
-    if from != Release::V0_4 {
+    if from <= Release::V0_3 {
         all.extend(include_str!("upgrade/after-0.3.0.yaml").split("---\n").map(feature));
     }
-    all.extend(include_str!("upgrade/after-0.4.0.yaml").split("---\n").map(feature));
+    if from <= Release::V0_4 {
+        all.extend(include_str!("upgrade/after-0.4.0.yaml").split("---\n").map(feature));
+    }
+    all.extend(AFTER_0_5.map(feature));
     all
 }
 

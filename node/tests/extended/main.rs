@@ -41,6 +41,7 @@ mod nodes {
     mod marks;
     mod mcp;
     mod outage;
+    mod questions;
     mod routes;
     mod upgrade;
 }
@@ -58,7 +59,8 @@ mod vault;
 
 use octelium_testkit::{self as support, fixtures, ports};
 
-/// The node of 0.4.0.
-const LAST_RELEASE: &str = "release/c7e6744f/octelium-node";
-/// For tests of what a member with a lower level holds back.
-const RELEASE_0_3: &str = "release/8f10f096/octelium-node";
+/// For tests of serving together, upgrading and going back. Its level may be this program's.
+const LAST_RELEASE: &str = "release/0.5.0/octelium-node";
+/// This and the next are for tests of what a member with a lower level holds back.
+const RELEASE_0_4: &str = "release/0.4.0/octelium-node";
+const RELEASE_0_3: &str = "release/0.3.0/octelium-node";

@@ -5,7 +5,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use crate::{
-    LAST_RELEASE,
+    RELEASE_0_4,
     fixtures::{
         nodes::{Member, three, voters},
         tasks::leave_no_state,
@@ -55,7 +55,7 @@ async fn a_new_task_works_at_once_on_every_node() {
 /// It would drop the field, and take the task for a plain Session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_task_starts_beside_an_older_node() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_4) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
     start_old(&release, &mut old, &[]).await.unwrap();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::{
-    LAST_RELEASE,
+    RELEASE_0_4,
     fixtures::nodes::arguments,
     support::{
         cluster::Cluster,
@@ -19,7 +19,7 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_route_with_a_new_field_stays_or_closes_and_holds_no_other_back() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_4) else { return };
     let cluster = Cluster::with(Settings { cluster_listen: Some("127.0.0.1:0".into()), ..Settings::default() }).await;
     let data = cluster.log_path().with_file_name("data");
     let invitation = run(&["token", "create", "--data-dir", data.to_str().unwrap()]).await.out;

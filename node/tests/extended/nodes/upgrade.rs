@@ -1,9 +1,9 @@
-//! A cluster with real nodes of the last release, 0.4.0.
+//! A cluster with real nodes of the last release, or of 0.4.0 where a test needs a node that lacks something.
 
-use std::{fs, process::Stdio};
+use std::{fs, path::Path, process::Stdio};
 
 use octelium_api::{
-    control::{SetLockRequest, SummarizeUsageRequest},
+    control::{GetTrafficRequest, SetLockRequest, SummarizeUsageRequest},
     level::Level,
     meta::ObjectReference,
 };
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use super::levels::{empty, start_old};
 use crate::{
-    LAST_RELEASE,
+    LAST_RELEASE, RELEASE_0_4,
     fixtures::{
         nodes::{
             Member,
@@ -43,8 +43,7 @@ use crate::{
     },
 };
 
-/// The last release's level. This program's may be higher.
-const LEVEL: Level = Level::NOTIFIERS;
+const LEVEL_0_4: Level = Level::NOTIFIERS;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Version {
@@ -56,9 +55,27 @@ fn api_at(member: &Member) -> Api {
     Api::anonymous(member.process().https, &member.process().ca_file(), &format!("octelium-api.{DOMAIN}"))
 }
 
+#[test]
+fn the_last_release_is_the_newest_that_is_listed() {
+    let newest = include_str!("../../../../.ci/releases").split(' ').next();
+    assert_eq!(LAST_RELEASE.split('/').nth(1), newest);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let rule = json!({ "effect": "ALLOW", "condition": { "matchAny": true }, "mark": "untrusted" });
+    let marking = resource("Policy", "marking", json!({ "rules": [rule] }));
+    roll_back_and_upgrade(LAST_RELEASE, Level::TASKS, &[marking]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_changes_and_spending_survive_a_rollback_to_0_4_and_a_rolling_upgrade() {
+    roll_back_and_upgrade(RELEASE_0_4, LEVEL_0_4, &[]).await;
+}
+
+/// `level` is the release's. If a Notifier doesn't need it, one of the resources in `newest` must.
+async fn roll_back_and_upgrade(release: &str, level: Level, newest: &[Value]) {
+    let Some(release) = tool(release) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let addresses = [free(), free(), free()].map(|address| address.to_string());
     let start = async |member: &mut Member, index: usize, version: Version, more: &[&str]| {
@@ -88,7 +105,7 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
     // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
     let notifier =
         resource("Notifier", "ops", json!({ "webhook": { "url": upstream.url() }, "events": ["BUDGET_SPENT"] }));
-    api.apply(&[notifier, mcp::service(&configs, json!({}))]).await;
+    api.apply(&[newest, &[notifier, mcp::service(&configs, json!({}))]].concat()).await;
     let token = api.caller("bob").await;
     let caller = Caller::new(&api, 30).await;
     let client = Client::connect(members[0].process().http, LEGACY, Some(&token)).await;
@@ -122,8 +139,8 @@ async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade(
         until(&what, async || (counted(&api).await == [(dollars, 0)]).then_some(())).await;
 
         let cluster = voters(&api, 3).await;
-        let highest = if versions.contains(&Version::Old) { LEVEL } else { Level::CURRENT };
-        assert!((LEVEL..=highest).contains(&Level(cluster.level)), "{versions:?}: {cluster:?}");
+        let highest = if versions.contains(&Version::Old) { level } else { Level::CURRENT };
+        assert!((level..=highest).contains(&Level(cluster.level)), "{versions:?}: {cluster:?}");
     }
 }
 
@@ -153,7 +170,7 @@ async fn use_members(api: &Api) -> Vec<Result<(), Status>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_wait_for_the_last_old_node_while_a_team_keeps_one_bill() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_4) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let (new, mut old) = (Member::start(&[]).await, empty());
     start_old(&release, &mut old, &["--join", &new.invitation("10m").await]).await.unwrap();
@@ -181,7 +198,7 @@ async fn members_wait_for_the_last_old_node_while_a_team_keeps_one_bill() {
         let names_node = |it: &Status| it.code() == Code::FailedPrecondition && it.message().contains(&old.id());
         assert!(result.as_ref().is_err_and(names_node), "{index}: {result:?}");
     }
-    assert!(Level(nodes(&api).await.level) <= LEVEL);
+    assert!(Level(nodes(&api).await.level) <= LEVEL_0_4);
 
     old.process.take().unwrap().signal("TERM").await;
     old.restart(&[]).await;
@@ -194,7 +211,7 @@ async fn members_wait_for_the_last_old_node_while_a_team_keeps_one_bill() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn statistics_name_an_old_node_that_lacks_the_period() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_4) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
     start_old(&release, &mut old, &[]).await.unwrap();
@@ -203,7 +220,7 @@ async fn statistics_name_an_old_node_that_lacks_the_period() {
     let at_new = new.api(&old).await;
     // The nodes that have answered, those that are missing, and the warnings.
     for (api, days, expected) in [(&at_old, 1, (2, 0, 0)), (&at_new, 1, (2, 0, 1)), (&at_new, 14, (1, 1, 0))] {
-        let request = octelium_api::control::GetTrafficRequest { since_seconds: days * 86_400, ..Default::default() };
+        let request = GetTrafficRequest { since_seconds: days * 86_400, ..Default::default() };
         until(&format!("{expected:?} for {days} days"), async || {
             let all = api.control().get_traffic(request.clone()).await.ok()?.into_inner();
             ((all.nodes, all.missing_nodes.len(), all.warnings.len()) == expected).then_some(())
@@ -222,6 +239,24 @@ async fn answer_at(member: &Member, ask: &Ask, token: &str) -> Value {
     .await
 }
 
+/// What `octeliumctl logs` prints: the records, and its warnings or errors.
+async fn logs_of_wanted_model(program: &Path, member: &Member, root: &str) -> (String, String) {
+    let mut command = Command::new(program);
+    command.args(["logs", "--since", "1h", "--model", "wanted-model", "-o", "json"]);
+    command.env_clear().env("OCTELIUM_HOME", "mem").env("OCTELIUM_DOMAIN", DOMAIN);
+    command.env("OCTELIUM_ACCESS_TOKEN", root).env("OCTELIUM_CA_FILE", member.process().ca_file());
+    command.env("OCTELIUM_ADDRESS", member.process().https.to_string()).stdin(Stdio::null()).kill_on_drop(true);
+    let output = soon("the end of octeliumctl", Box::pin(command.output())).await.unwrap();
+    (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
+/// The gateway translates for these models, so it stores their conversations itself.
+fn translated_models() -> Value {
+    let models = ["wanted-model", "other-model"].map(|name| model(name, &["default/claude-ok"]));
+    let auth = json!({ "custom": { "header": "x-api-key", "value": { "fromSecret": "key" } } });
+    json!({ "auth": auth, "translation": { "upstreamProtocol": "ANTHROPIC" }, "models": models })
+}
+
 /// Asks `octeliumctl logs` for one of two models, at the only upgraded member and at an old one.
 async fn assert_searches_by_model(members: &[Member], root: &str, token: &str) {
     let Some(program) = client_program("octeliumctl") else { return };
@@ -230,15 +265,7 @@ async fn assert_searches_by_model(members: &[Member], root: &str, token: &str) {
             Box::pin(answer_at(member, &chat(name), token)).await;
         }
     }
-    let logs = async |member: &Member| {
-        let mut command = Command::new(&program);
-        command.args(["logs", "--since", "1h", "--model", "wanted-model", "-o", "json"]);
-        command.env_clear().env("OCTELIUM_HOME", "mem").env("OCTELIUM_DOMAIN", DOMAIN);
-        command.env("OCTELIUM_ACCESS_TOKEN", root).env("OCTELIUM_CA_FILE", member.process().ca_file());
-        command.env("OCTELIUM_ADDRESS", member.process().https.to_string()).stdin(Stdio::null()).kill_on_drop(true);
-        let output = soon("the end of octeliumctl", Box::pin(command.output())).await.unwrap();
-        (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
-    };
+    let logs = async |member: &Member| logs_of_wanted_model(&program, member, root).await;
     until("the records of all nodes", async || {
         let (records, errors) = logs(&members[0]).await;
         println!("{errors}");
@@ -252,7 +279,7 @@ async fn assert_searches_by_model(members: &[Member], root: &str, token: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_conversation_survives_a_rolling_upgrade_and_what_lasts_waits_for_the_last_old_node() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(release) = tool(RELEASE_0_4) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let addresses = [free(), free(), free()].map(|address| address.to_string());
     let mut members = [empty(), empty(), empty()];
@@ -268,9 +295,7 @@ async fn a_conversation_survives_a_rolling_upgrade_and_what_lasts_waits_for_the_
     let root = api_at(&members[0]).try_log_in(&root_token, &[]).await.unwrap().access_token;
 
     let (provider, upstream) = (Provider::start(Vendor::Anthropic).await, Upstream::ok().await);
-    let models = ["wanted-model", "other-model"].map(|name| model(name, &["default/claude-ok"]));
-    let auth = json!({ "custom": { "header": "x-api-key", "value": { "fromSecret": "key" } } });
-    let llm = json!({ "auth": auth, "translation": { "upstreamProtocol": "ANTHROPIC" }, "models": models });
+    let llm = translated_models();
     let ai = |llm: Value| service("ai", &provider.url(), json!({ "mode": "LLM", "config": { "llm": llm } }));
     // It raises the cluster to the release's level.
     let notifier =
@@ -310,6 +335,62 @@ async fn a_conversation_survives_a_rolling_upgrade_and_what_lasts_waits_for_the_
             })
             .await;
         }
-        assert_eq!(Level(nodes(&api).await.level), if is_mixed { LEVEL } else { Level::ARCHIVE });
+        assert_eq!(Level(nodes(&api).await.level), if is_mixed { LEVEL_0_4 } else { Level::ARCHIVE });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tasks_conversations_and_records_pass_between_the_last_release_and_this_version() {
+    let Some(release) = tool(LAST_RELEASE) else { return };
+    let Some(octeliumctl) = client_program("octeliumctl") else { return };
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+
+    // This member stays old, so that no later level closes the other's way back.
+    let mut old = empty();
+    start_old(&release, &mut old, &[]).await.unwrap();
+    let api = old.process().api().await;
+    let address = free().to_string();
+    let listen = ["--cluster-listen", address.as_str()];
+    let mut other = Member::start(&["--cluster-listen", &address, "--join", &old.invitation("10m").await]).await;
+    let root_token = fs::read_to_string(old.data().join("root.token")).unwrap();
+    let root = api_at(&old).try_log_in(&root_token, &[]).await.unwrap().access_token;
+
+    let provider = Provider::start(Vendor::Anthropic).await;
+    let llm = with(translated_models(), json!({ "recordContent": true, "keepContent": "7d" }));
+    let ai = service("ai", &provider.url(), json!({ "mode": "LLM", "config": { "llm": llm } }));
+    let token = api.caller("bob").await;
+    everywhere(&api, &api.apply(&[secret("key", &Vendor::Anthropic.key()), ai]).await).await;
+
+    for (version, word, calls) in [(Version::Old, "plum", 1), (Version::New, "quince", 2)] {
+        // One version writes these, and after the restart the other reads them.
+        let at_other = api_at(&other).with(&root);
+        let task = until("a task", async || at_other.try_task(&token, json!({})).await.ok()).await;
+        let first = answer_at(&other, &Format::Responses.ask("wanted-model").saying(word), &token).await;
+
+        other.process.take().unwrap().signal("TERM").await;
+        match version {
+            Version::Old => start_old(&release, &mut other, &listen).await.unwrap(),
+            Version::New => other.restart(&listen).await,
+        }
+
+        let next = Format::Responses.ask("other-model").with(json!({ "previous_response_id": first["id"] }));
+        for member in [&old, &other] {
+            answer_at(member, &chat("other-model"), &task.token).await;
+            answer_at(member, &next, &token).await;
+            assert!(provider.last_json().to_string().contains(word), "{version:?}");
+
+            until("the records from before the restart", async || {
+                let (records, errors) = logs_of_wanted_model(&octeliumctl, member, &root).await;
+                println!("{errors}");
+                (records.lines().count() >= calls).then_some(())
+            })
+            .await;
+            until("the statistics of both nodes", async || {
+                let request = GetTrafficRequest { since_seconds: 14 * 86_400, ..Default::default() };
+                let all = api_at(member).with(&root).control().get_traffic(request).await.ok()?.into_inner();
+                (all.nodes == 2 && all.missing_nodes.is_empty()).then_some(())
+            })
+            .await;
+        }
     }
 }
