@@ -13,10 +13,10 @@ mod book {
 #[path = "../../.ci/skip.rs"]
 mod skip;
 
-use std::fs;
+use std::{env, fs};
 
 use book::{
-    page::{Page, Runner, repository},
+    page::{Page, Runner, manual, repository},
     preparation::Preparation,
     reader, sandbox,
 };
@@ -48,6 +48,7 @@ fn page_of(test: &str) -> String {
 fn follow(name: &str) {
     std::thread::sleep(octelium_testkit::calendar::wait_for_day());
     let page = Page::read(name).unwrap();
+    assert!(page.needs_test(), "{name} has nothing to run");
     let lacks_grpcurl = page.text.contains("\ngrpcurl ") && skip::tool("grpc/bin/grpcurl").is_none();
     if !lacks_grpcurl && sandbox::is_available() {
         reader::follow(&page, Preparation::of(name)).unwrap_or_else(|failure| panic!("{failure}"));
@@ -58,11 +59,22 @@ fn follow(name: &str) {
 #[test]
 fn help() {
     std::thread::sleep(octelium_testkit::calendar::wait_for_day());
-    let examples = fs::read_to_string(repository().join("cli/src/examples.sh")).unwrap();
+    let examples = fs::read_to_string(manual().join("cli/src/examples.sh")).unwrap();
     // The fence replaces the first line, a comment, so that the numbers of lines are those of the file.
     let page = Page::parse("examples.sh", &format!("```sh\n{}```", examples.split_once('\n').unwrap().1)).unwrap();
     if sandbox::is_available() {
         reader::follow(&page, Preparation::of("help")).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+/// Another manual may have pages that today's lacks, so the name comes from outside.
+#[test]
+#[ignore = ".ci/last-release runs it for each page"]
+fn named_page() {
+    match env::var("OCTELIUM_BOOK_PAGE").unwrap().as_str() {
+        "help" => help(),
+        "create" => create_and_delete_work_from_flags_alone(),
+        test => follow(&page_of(test)),
     }
 }
 
@@ -151,7 +163,7 @@ fn commands_that_do_not_end_run_in_the_background() {
 #[test]
 fn create_and_delete_work_from_flags_alone() {
     if sandbox::is_available() {
-        let commands = fs::read_to_string(repository().join("node/tests/book/create.sh")).unwrap();
+        let commands = fs::read_to_string(manual().join("node/tests/book/create.sh")).unwrap();
         let page = Page::parse("create.sh", &format!("```sh\n{commands}```")).unwrap();
         reader::follow(&page, Preparation::parse("start_ai_quickstart")).unwrap_or_else(|failure| panic!("{failure}"));
     }

@@ -1,6 +1,6 @@
 //! Reads the headings and code blocks of a page.
 
-use std::{fs, path::PathBuf};
+use std::{env, fs, path::PathBuf};
 
 /// Languages that would hide commands or manifests from the test, and the ones to write instead.
 const MISNAMED: [(&str, &str); 5] =
@@ -8,6 +8,11 @@ const MISNAMED: [(&str, &str); 5] =
 
 pub fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// The tree with the pages, the examples and their preparations. `.ci/last-release` names another than the repository.
+pub fn manual() -> PathBuf {
+    env::var_os("OCTELIUM_BOOK_MANUAL").map_or_else(repository, PathBuf::from)
 }
 
 pub struct Page {
@@ -47,7 +52,7 @@ impl Page {
             Some(example) => format!("examples/{example}/README.md"),
             None => format!("docs/src/{name}"),
         };
-        let text = fs::read_to_string(repository().join(path));
+        let text = fs::read_to_string(manual().join(path));
         Self::parse(name, &text.map_err(|error| format!("{name}: {error}"))?)
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, fs};
 
-use super::page::repository;
+use super::page::manual;
 
 const DEFAULT: &str = "start_cluster\n";
 
@@ -31,7 +31,7 @@ pub enum Kind {
 
 impl Preparation {
     pub fn of(page: &str) -> Self {
-        let path = repository().join("node/tests/book/pages").join(page).with_extension("sh");
+        let path = manual().join("node/tests/book/pages").join(page).with_extension("sh");
         Self::parse(&if path.exists() { fs::read_to_string(path).unwrap() } else { DEFAULT.to_owned() })
     }
 

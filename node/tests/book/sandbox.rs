@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use super::page::repository;
+use super::page::{manual, repository};
 use crate::skip::skip;
 
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
@@ -49,6 +49,12 @@ fn unshare() -> Command {
     command
 }
 
+/// The directory with the node and its clients.
+fn binaries() -> PathBuf {
+    let built = Path::new(env!("CARGO_BIN_EXE_octelium-node")).parent().unwrap();
+    env::var_os("OCTELIUM_BOOK_PROGRAMS").map_or_else(|| built.to_owned(), PathBuf::from)
+}
+
 pub struct Sandbox {
     /// The only directory that both sides can write. Inside, it is `/book`.
     exchange: PathBuf,
@@ -78,7 +84,7 @@ impl Sandbox {
         let mut shell = unshare()
             .arg("bash")
             .arg(repository().join("node/tests/book/sandbox.sh"))
-            .args([&exchange, &repository(), Path::new(env!("CARGO_BIN_EXE_octelium-node")).parent().unwrap()])
+            .args([&exchange, &manual(), &binaries(), &repository().join("target/tools")])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(fs::File::create(exchange.join("shell.out")).unwrap())

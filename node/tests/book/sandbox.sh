@@ -1,7 +1,7 @@
 # The first process of new namespaces. It builds a root directory in memory, in which the machine's programs and the
 # repository are read-only, and starts shell.sh there.
 set -euo pipefail
-exchange=$1 repository=$2 binaries=$3
+exchange=$1 repository=$2 binaries=$3 tools=$4
 root=$exchange/root
 
 share() {
@@ -45,8 +45,8 @@ for program in octelium-node octeliumctl octelium; do
     fi
     share "$binaries/$program" /usr/local/bin/$program
 done
-if [ -x "$repository/target/tools/grpc/bin/grpcurl" ]; then
-    share "$repository/target/tools/grpc/bin/grpcurl" /usr/local/bin/grpcurl
+if [ -x "$tools/grpc/bin/grpcurl" ]; then
+    share "$tools/grpc/bin/grpcurl" /usr/local/bin/grpcurl
 fi
 # The reader is root already.
 printf '#!/bin/sh\nexec env "$@"\n' >usr/local/bin/sudo
