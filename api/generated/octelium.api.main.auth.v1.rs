@@ -1529,1290 +1529,313 @@ impl ::prost::Name for AuthenticatorList {
         "/octelium.api.main.auth.v1.AuthenticatorList".into()
     }
 }
-/// Generated server implementations.
 pub mod main_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
-    #[async_trait]
-    pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+    use crate::rpc::{ResponseFuture, server};
+    pub trait MainService: Send + Sync + 'static {
         /// Starts a Session with the token of an AUTH_TOKEN Credential. It counts as one use of that Credential.
-        async fn authenticate_with_authentication_token(
-            &self,
-            request: tonic::Request<super::AuthenticateWithAuthenticationTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_authentication_token<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithAuthenticationTokenRequest>,
+        ) -> ResponseFuture<'f, super::SessionToken> {
+            server::unimplemented()
         }
         /// Starts a Session with a JWT that an `oidcIdentityToken` IdentityProvider accepts, such as that of a CI job.
-        async fn authenticate_with_assertion(
-            &self,
-            request: tonic::Request<super::AuthenticateWithAssertionRequest>,
-        ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_assertion<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithAssertionRequest>,
+        ) -> ResponseFuture<'f, super::SessionToken> {
+            server::unimplemented()
         }
         /// Gives the Session new tokens. Using a refresh token 30 seconds or more after it was replaced ends the Session.
-        async fn authenticate_with_refresh_token(
-            &self,
-            request: tonic::Request<super::AuthenticateWithRefreshTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_refresh_token<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithRefreshTokenRequest>,
+        ) -> ResponseFuture<'f, super::SessionToken> {
+            server::unimplemented()
         }
         /// Proves a second factor with a TOTP code, and replaces the Session's tokens. Five wrong codes in a row end the Session.
-        async fn authenticate_with_authenticator(
-            &self,
-            request: tonic::Request<super::AuthenticateWithAuthenticatorRequest>,
-        ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithAuthenticatorRequest>,
+        ) -> ResponseFuture<'f, super::SessionToken> {
+            server::unimplemented()
         }
         /// Ends the Session that the refresh token belongs to.
-        async fn logout(
-            &self,
-            request: tonic::Request<super::LogoutRequest>,
-        ) -> std::result::Result<tonic::Response<super::LogoutResponse>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn logout<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::LogoutRequest>,
+        ) -> ResponseFuture<'f, super::LogoutResponse> {
+            server::unimplemented()
         }
         /// Begins to register the machine of a CLIENT Session. If the User already has a Device with this ID, it links the Session to that Device
         /// and returns ALREADY_EXISTS.
-        async fn register_device_begin(
-            &self,
-            request: tonic::Request<super::RegisterDeviceBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterDeviceBeginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn register_device_begin<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RegisterDeviceBeginRequest>,
+        ) -> ResponseFuture<'f, super::RegisterDeviceBeginResponse> {
+            server::unimplemented()
         }
         /// Creates the Device, and links the Session to it.
-        async fn register_device_finish(
-            &self,
-            request: tonic::Request<super::RegisterDeviceFinishRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterDeviceFinishResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn register_device_finish<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RegisterDeviceFinishRequest>,
+        ) -> ResponseFuture<'f, super::RegisterDeviceFinishResponse> {
+            server::unimplemented()
         }
         /// Returns one of the caller's own Authenticators.
-        async fn get_authenticator(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Authenticator> {
+            server::unimplemented()
         }
         /// Creates a TOTP Authenticator, which must then be registered within an hour. The caller must be a HUMAN User who has authenticated in
         /// the last 10 minutes, with a second factor if they have one.
-        async fn create_authenticator(
-            &self,
-            request: tonic::Request<super::CreateAuthenticatorRequest>,
-        ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CreateAuthenticatorRequest>,
+        ) -> ResponseFuture<'f, super::Authenticator> {
+            server::unimplemented()
         }
         /// Changes the `spec.displayName` of one of the caller's Authenticators, and nothing else.
-        async fn update_authenticator(
-            &self,
-            request: tonic::Request<super::Authenticator>,
-        ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Authenticator>,
+        ) -> ResponseFuture<'f, super::Authenticator> {
+            server::unimplemented()
         }
         /// Lists the caller's own Authenticators, without recovery codes.
-        async fn list_authenticator(
-            &self,
-            request: tonic::Request<super::ListAuthenticatorOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::AuthenticatorList>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListAuthenticatorOptions>,
+        ) -> ResponseFuture<'f, super::AuthenticatorList> {
+            server::unimplemented()
         }
         /// Deletes one of the caller's Authenticators, and the recovery codes along with the last one. It needs a recent authentication, as
         /// CreateAuthenticator does.
-        async fn delete_authenticator(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Gives an unregistered TOTP Authenticator a new secret, and returns it for the person's app.
-        async fn register_authenticator_begin(
-            &self,
-            request: tonic::Request<super::RegisterAuthenticatorBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterAuthenticatorBeginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn register_authenticator_begin<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RegisterAuthenticatorBeginRequest>,
+        ) -> ResponseFuture<'f, super::RegisterAuthenticatorBeginResponse> {
+            server::unimplemented()
         }
         /// Completes the registration with a code from the app.
-        async fn register_authenticator_finish(
-            &self,
-            request: tonic::Request<super::RegisterAuthenticatorFinishRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterAuthenticatorFinishResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn register_authenticator_finish<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RegisterAuthenticatorFinishRequest>,
+        ) -> ResponseFuture<'f, super::RegisterAuthenticatorFinishResponse> {
+            server::unimplemented()
         }
         /// Checks that a TOTP Authenticator is registered and approved. AuthenticateWithAuthenticator also works without this call.
-        async fn authenticate_authenticator_begin(
-            &self,
-            request: tonic::Request<super::AuthenticateAuthenticatorBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AuthenticateAuthenticatorBeginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_authenticator_begin<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateAuthenticatorBeginRequest>,
+        ) -> ResponseFuture<'f, super::AuthenticateAuthenticatorBeginResponse> {
+            server::unimplemented()
         }
         /// Returns the TOTP Authenticators that the caller can use, and tells whether to ask for a code.
-        async fn get_available_authenticator(
-            &self,
-            request: tonic::Request<super::GetAvailableAuthenticatorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetAvailableAuthenticatorResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_available_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetAvailableAuthenticatorRequest>,
+        ) -> ResponseFuture<'f, super::GetAvailableAuthenticatorResponse> {
+            server::unimplemented()
         }
-        async fn authenticate_with_passkey_begin(
-            &self,
-            request: tonic::Request<super::AuthenticateWithPasskeyBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AuthenticateWithPasskeyBeginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_passkey_begin<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithPasskeyBeginRequest>,
+        ) -> ResponseFuture<'f, super::AuthenticateWithPasskeyBeginResponse> {
+            server::unimplemented()
         }
-        async fn authenticate_with_passkey(
-            &self,
-            request: tonic::Request<super::AuthenticateWithPasskeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::SessionToken>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn authenticate_with_passkey<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::AuthenticateWithPasskeyRequest>,
+        ) -> ResponseFuture<'f, super::SessionToken> {
+            server::unimplemented()
         }
-        async fn run_device_probe_begin(
-            &self,
-            request: tonic::Request<super::RunDeviceProbeBeginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunDeviceProbeBeginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn run_device_probe_begin<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RunDeviceProbeBeginRequest>,
+        ) -> ResponseFuture<'f, super::RunDeviceProbeBeginResponse> {
+            server::unimplemented()
         }
-        async fn run_device_probe_finish(
-            &self,
-            request: tonic::Request<super::RunDeviceProbeFinishRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RunDeviceProbeFinishResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn run_device_probe_finish<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RunDeviceProbeFinishRequest>,
+        ) -> ResponseFuture<'f, super::RunDeviceProbeFinishResponse> {
+            server::unimplemented()
         }
     }
-    #[derive(Debug)]
-    pub struct MainServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MainServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MainServiceServer<T>
-    where
-        T: MainService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+    pub type MainServiceServer = server::Server<dyn MainService>;
+    impl server::Dispatch for dyn MainService {
+        const NAME: &'static str = "octelium.api.main.auth.v1.MainService";
+        fn dispatch(
+            self: std::sync::Arc<Self>,
+            incoming: server::Incoming,
+        ) -> server::HttpFuture {
+            match incoming.path() {
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithAuthenticationToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithAuthenticationTokenSvc<T: MainService>(
-                        pub Arc<T>,
-                    );
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateWithAuthenticationTokenRequest,
-                    > for AuthenticateWithAuthenticationTokenSvc<T> {
-                        type Response = super::SessionToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithAuthenticationTokenRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_authentication_token(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithAuthenticationTokenSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_with_authentication_token(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithAssertion" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithAssertionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateWithAssertionRequest,
-                    > for AuthenticateWithAssertionSvc<T> {
-                        type Response = super::SessionToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithAssertionRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_assertion(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithAssertionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_with_assertion(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithRefreshToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithRefreshTokenSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateWithRefreshTokenRequest,
-                    > for AuthenticateWithRefreshTokenSvc<T> {
-                        type Response = super::SessionToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithRefreshTokenRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_refresh_token(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithRefreshTokenSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_with_refresh_token(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateWithAuthenticatorRequest,
-                    > for AuthenticateWithAuthenticatorSvc<T> {
-                        type Response = super::SessionToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithAuthenticatorRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_authenticator(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_with_authenticator(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/Logout" => {
-                    #[allow(non_camel_case_types)]
-                    struct LogoutSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::LogoutRequest>
-                    for LogoutSvc<T> {
-                        type Response = super::LogoutResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LogoutRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::logout(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LogoutSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.logout(request))
                 }
                 "/octelium.api.main.auth.v1.MainService/RegisterDeviceBegin" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterDeviceBeginSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::RegisterDeviceBeginRequest>
-                    for RegisterDeviceBeginSvc<T> {
-                        type Response = super::RegisterDeviceBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterDeviceBeginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::register_device_begin(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterDeviceBeginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.register_device_begin(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/RegisterDeviceFinish" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterDeviceFinishSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::RegisterDeviceFinishRequest>
-                    for RegisterDeviceFinishSvc<T> {
-                        type Response = super::RegisterDeviceFinishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterDeviceFinishRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::register_device_finish(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterDeviceFinishSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.register_device_finish(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/GetAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetAuthenticatorSvc<T> {
-                        type Response = super::Authenticator;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_authenticator(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.get_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/CreateAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::CreateAuthenticatorRequest>
-                    for CreateAuthenticatorSvc<T> {
-                        type Response = super::Authenticator;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateAuthenticatorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.create_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/UpdateAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::Authenticator>
-                    for UpdateAuthenticatorSvc<T> {
-                        type Response = super::Authenticator;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Authenticator>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/ListAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListAuthenticatorOptions>
-                    for ListAuthenticatorSvc<T> {
-                        type Response = super::AuthenticatorList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAuthenticatorOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/DeleteAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteAuthenticatorSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/RegisterAuthenticatorBegin" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterAuthenticatorBeginSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::RegisterAuthenticatorBeginRequest,
-                    > for RegisterAuthenticatorBeginSvc<T> {
-                        type Response = super::RegisterAuthenticatorBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::RegisterAuthenticatorBeginRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::register_authenticator_begin(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterAuthenticatorBeginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.register_authenticator_begin(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/RegisterAuthenticatorFinish" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterAuthenticatorFinishSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::RegisterAuthenticatorFinishRequest,
-                    > for RegisterAuthenticatorFinishSvc<T> {
-                        type Response = super::RegisterAuthenticatorFinishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::RegisterAuthenticatorFinishRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::register_authenticator_finish(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterAuthenticatorFinishSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.register_authenticator_finish(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateAuthenticatorBegin" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateAuthenticatorBeginSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateAuthenticatorBeginRequest,
-                    > for AuthenticateAuthenticatorBeginSvc<T> {
-                        type Response = super::AuthenticateAuthenticatorBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateAuthenticatorBeginRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_authenticator_begin(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateAuthenticatorBeginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_authenticator_begin(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/GetAvailableAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetAvailableAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::GetAvailableAuthenticatorRequest,
-                    > for GetAvailableAuthenticatorSvc<T> {
-                        type Response = super::GetAvailableAuthenticatorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::GetAvailableAuthenticatorRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_available_authenticator(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetAvailableAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.get_available_authenticator(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithPasskeyBegin" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithPasskeyBeginSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::AuthenticateWithPasskeyBeginRequest,
-                    > for AuthenticateWithPasskeyBeginSvc<T> {
-                        type Response = super::AuthenticateWithPasskeyBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithPasskeyBeginRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_passkey_begin(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithPasskeyBeginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| {
+                                service.authenticate_with_passkey_begin(request)
+                            },
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/AuthenticateWithPasskey" => {
-                    #[allow(non_camel_case_types)]
-                    struct AuthenticateWithPasskeySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::AuthenticateWithPasskeyRequest>
-                    for AuthenticateWithPasskeySvc<T> {
-                        type Response = super::SessionToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::AuthenticateWithPasskeyRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::authenticate_with_passkey(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AuthenticateWithPasskeySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.authenticate_with_passkey(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/RunDeviceProbeBegin" => {
-                    #[allow(non_camel_case_types)]
-                    struct RunDeviceProbeBeginSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::RunDeviceProbeBeginRequest>
-                    for RunDeviceProbeBeginSvc<T> {
-                        type Response = super::RunDeviceProbeBeginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RunDeviceProbeBeginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::run_device_probe_begin(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RunDeviceProbeBeginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.run_device_probe_begin(request),
+                        )
                 }
                 "/octelium.api.main.auth.v1.MainService/RunDeviceProbeFinish" => {
-                    #[allow(non_camel_case_types)]
-                    struct RunDeviceProbeFinishSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::RunDeviceProbeFinishRequest>
-                    for RunDeviceProbeFinishSvc<T> {
-                        type Response = super::RunDeviceProbeFinishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RunDeviceProbeFinishRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::run_device_probe_finish(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RunDeviceProbeFinishSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.run_device_probe_finish(request),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => server::unknown_method(),
             }
         }
-    }
-    impl<T> Clone for MainServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "octelium.api.main.auth.v1.MainService";
-    impl<T> tonic::server::NamedService for MainServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

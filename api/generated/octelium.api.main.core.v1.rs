@@ -22538,4114 +22538,868 @@ impl ::prost::Name for LoginContext {
         "/octelium.api.main.core.v1.LoginContext".into()
     }
 }
-/// Generated server implementations.
 pub mod main_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
-    #[async_trait]
-    pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+    use crate::rpc::{ResponseFuture, server};
+    pub trait MainService: Send + Sync + 'static {
         /// Creates a Policy. It takes effect where a resource names it.
-        async fn create_policy(
-            &self,
-            request: tonic::Request<super::Policy>,
-        ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_policy<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Policy>,
+        ) -> ResponseFuture<'f, super::Policy> {
+            server::unimplemented()
         }
         /// Lists Policies, or searches them by name.
-        async fn list_policy(
-            &self,
-            request: tonic::Request<super::ListPolicyOptions>,
-        ) -> std::result::Result<tonic::Response<super::PolicyList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_policy<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListPolicyOptions>,
+        ) -> ResponseFuture<'f, super::PolicyList> {
+            server::unimplemented()
         }
         /// Replaces a Policy's rules, wherever it is used.
-        async fn update_policy(
-            &self,
-            request: tonic::Request<super::Policy>,
-        ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_policy<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Policy>,
+        ) -> ResponseFuture<'f, super::Policy> {
+            server::unimplemented()
         }
         /// Deletes a Policy, unless it has children or a resource names it.
-        async fn delete_policy(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_policy<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Policy, with its rules.
-        async fn get_policy(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Policy>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_policy<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Policy> {
+            server::unimplemented()
         }
         /// Creates a User, without any Credential.
-        async fn create_user(
-            &self,
-            request: tonic::Request<super::User>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::User>,
+        ) -> ResponseFuture<'f, super::User> {
+            server::unimplemented()
         }
         /// Lists Users, or searches them by name or email address.
-        async fn list_user(
-            &self,
-            request: tonic::Request<super::ListUserOptions>,
-        ) -> std::result::Result<tonic::Response<super::UserList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListUserOptions>,
+        ) -> ResponseFuture<'f, super::UserList> {
+            server::unimplemented()
         }
         /// Updates a User. A new email address or identity removes the link to the IdentityProvider that the old one led to.
-        async fn update_user(
-            &self,
-            request: tonic::Request<super::User>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::User>,
+        ) -> ResponseFuture<'f, super::User> {
+            server::unimplemented()
         }
         /// Deletes a User with its Sessions, Credentials, Devices and Authenticators. Callers can't delete their own User.
-        async fn delete_user(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one User.
-        async fn get_user(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::User>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::User> {
+            server::unimplemented()
         }
         /// Creates a Namespace. Its name must not be that of a Service in `default`, whose host name would be the same.
-        async fn create_namespace(
-            &self,
-            request: tonic::Request<super::Namespace>,
-        ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Namespace>,
+        ) -> ResponseFuture<'f, super::Namespace> {
+            server::unimplemented()
         }
         /// Updates a Namespace, whose policies apply to all of its Services.
-        async fn update_namespace(
-            &self,
-            request: tonic::Request<super::Namespace>,
-        ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Namespace>,
+        ) -> ResponseFuture<'f, super::Namespace> {
+            server::unimplemented()
         }
         /// Lists Namespaces, or only those of teams.
-        async fn list_namespace(
-            &self,
-            request: tonic::Request<super::ListNamespaceOptions>,
-        ) -> std::result::Result<tonic::Response<super::NamespaceList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListNamespaceOptions>,
+        ) -> ResponseFuture<'f, super::NamespaceList> {
+            server::unimplemented()
         }
         /// Deletes a Namespace, unless a Service or another resource still belongs to it.
-        async fn delete_namespace(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Namespace.
-        async fn get_namespace(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Namespace>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Namespace> {
+            server::unimplemented()
         }
         /// Creates a Service. Its Namespace, and the Secrets and Policies that it names, must exist.
-        async fn create_service(
-            &self,
-            request: tonic::Request<super::Service>,
-        ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Service>,
+        ) -> ResponseFuture<'f, super::Service> {
+            server::unimplemented()
         }
         /// Lists Services, or those of one Namespace or mode.
-        async fn list_service(
-            &self,
-            request: tonic::Request<super::ListServiceOptions>,
-        ) -> std::result::Result<tonic::Response<super::ServiceList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListServiceOptions>,
+        ) -> ResponseFuture<'f, super::ServiceList> {
+            server::unimplemented()
         }
         /// Updates a Service. Requests in flight are aborted if they are no longer allowed.
-        async fn update_service(
-            &self,
-            request: tonic::Request<super::Service>,
-        ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Service>,
+        ) -> ResponseFuture<'f, super::Service> {
+            server::unimplemented()
         }
         /// Deletes a Service, unless an MCP Service refers to it.
-        async fn delete_service(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Service. A name without a Namespace means `default`.
-        async fn get_service(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Service> {
+            server::unimplemented()
         }
         /// Lists Sessions, or only those of one User or with a tunnel.
-        async fn list_session(
-            &self,
-            request: tonic::Request<super::ListSessionOptions>,
-        ) -> std::result::Result<tonic::Response<super::SessionList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_session<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListSessionOptions>,
+        ) -> ResponseFuture<'f, super::SessionList> {
+            server::unimplemented()
         }
         /// Ends a Session, so that its tokens stop working. To end your own, use Logout.
-        async fn delete_session(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_session<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Session, without its tokens.
-        async fn get_session(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Session>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_session<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Session> {
+            server::unimplemented()
         }
         /// Changes a Session's state, expiry or policies. Its metadata can't be changed.
-        async fn update_session(
-            &self,
-            request: tonic::Request<super::Session>,
-        ) -> std::result::Result<tonic::Response<super::Session>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_session<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Session>,
+        ) -> ResponseFuture<'f, super::Session> {
+            server::unimplemented()
         }
         /// Creates a Secret. Its `data` is stored encrypted, and can't be read back.
-        async fn create_secret(
-            &self,
-            request: tonic::Request<super::Secret>,
-        ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_secret<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Secret>,
+        ) -> ResponseFuture<'f, super::Secret> {
+            server::unimplemented()
         }
         /// Lists Secrets, without their `data`.
-        async fn list_secret(
-            &self,
-            request: tonic::Request<super::ListSecretOptions>,
-        ) -> std::result::Result<tonic::Response<super::SecretList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_secret<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListSecretOptions>,
+        ) -> ResponseFuture<'f, super::SecretList> {
+            server::unimplemented()
         }
         /// Deletes a Secret, unless a resource refers to it.
-        async fn delete_secret(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_secret<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Secret, without its `data`.
-        async fn get_secret(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_secret<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Secret> {
+            server::unimplemented()
         }
         /// Replaces a Secret. The request must include `data`.
-        async fn update_secret(
-            &self,
-            request: tonic::Request<super::Secret>,
-        ) -> std::result::Result<tonic::Response<super::Secret>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_secret<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Secret>,
+        ) -> ResponseFuture<'f, super::Secret> {
+            server::unimplemented()
         }
         /// Creates a Group. Users join it through their own `spec.groups`, or through an IdentityProvider.
-        async fn create_group(
-            &self,
-            request: tonic::Request<super::Group>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_group<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Group>,
+        ) -> ResponseFuture<'f, super::Group> {
+            server::unimplemented()
         }
         /// Lists Groups, or searches them by name.
-        async fn list_group(
-            &self,
-            request: tonic::Request<super::ListGroupOptions>,
-        ) -> std::result::Result<tonic::Response<super::GroupList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_group<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListGroupOptions>,
+        ) -> ResponseFuture<'f, super::GroupList> {
+            server::unimplemented()
         }
         /// Updates a Group, whose policies apply to all of its members.
-        async fn update_group(
-            &self,
-            request: tonic::Request<super::Group>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_group<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Group>,
+        ) -> ResponseFuture<'f, super::Group> {
+            server::unimplemented()
         }
         /// Deletes a Group, unless a User or another resource names it.
-        async fn delete_group(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_group<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Group. It doesn't list the members.
-        async fn get_group(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_group<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Group> {
+            server::unimplemented()
         }
         /// Lists Devices, or those of one User.
-        async fn list_device(
-            &self,
-            request: tonic::Request<super::ListDeviceOptions>,
-        ) -> std::result::Result<tonic::Response<super::DeviceList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_device<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListDeviceOptions>,
+        ) -> ResponseFuture<'f, super::DeviceList> {
+            server::unimplemented()
         }
         /// Deletes a Device, and ends its Sessions.
-        async fn delete_device(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_device<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Device.
-        async fn get_device(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Device>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_device<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Device> {
+            server::unimplemented()
         }
         /// Changes a Device's state or policies, for example to approve it. Its metadata can't be changed.
-        async fn update_device(
-            &self,
-            request: tonic::Request<super::Device>,
-        ) -> std::result::Result<tonic::Response<super::Device>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_device<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Device>,
+        ) -> ResponseFuture<'f, super::Device> {
+            server::unimplemented()
         }
         /// Creates a Credential, which has no token until you call GenerateCredentialToken.
-        async fn create_credential(
-            &self,
-            request: tonic::Request<super::Credential>,
-        ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_credential<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Credential>,
+        ) -> ResponseFuture<'f, super::Credential> {
+            server::unimplemented()
         }
         /// Updates a Credential, and keeps its token. Its `type` and `user` can't be changed.
-        async fn update_credential(
-            &self,
-            request: tonic::Request<super::Credential>,
-        ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_credential<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Credential>,
+        ) -> ResponseFuture<'f, super::Credential> {
+            server::unimplemented()
         }
         /// Deletes a Credential, and ends the Sessions that it started.
-        async fn delete_credential(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_credential<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Lists Credentials, or those of one User or team, without their tokens.
-        async fn list_credential(
-            &self,
-            request: tonic::Request<super::ListCredentialOptions>,
-        ) -> std::result::Result<tonic::Response<super::CredentialList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_credential<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListCredentialOptions>,
+        ) -> ResponseFuture<'f, super::CredentialList> {
+            server::unimplemented()
         }
         /// Returns one Credential, without its token.
-        async fn get_credential(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Credential>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_credential<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Credential> {
+            server::unimplemented()
         }
         /// Returns a new token for a Credential, which can't be read again. The previous token stops working, unless the
         /// header `overlap` keeps an API key valid for a while.
-        async fn generate_credential_token(
-            &self,
-            request: tonic::Request<super::GenerateCredentialTokenRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CredentialToken>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn generate_credential_token<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GenerateCredentialTokenRequest>,
+        ) -> ResponseFuture<'f, super::CredentialToken> {
+            server::unimplemented()
         }
         /// Creates an IdentityProvider without contacting it. CheckIdentityProvider tests it.
-        async fn create_identity_provider(
-            &self,
-            request: tonic::Request<super::IdentityProvider>,
-        ) -> std::result::Result<
-            tonic::Response<super::IdentityProvider>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::IdentityProvider>,
+        ) -> ResponseFuture<'f, super::IdentityProvider> {
+            server::unimplemented()
         }
         /// Returns one IdentityProvider.
-        async fn get_identity_provider(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::IdentityProvider>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::IdentityProvider> {
+            server::unimplemented()
         }
         /// Lists IdentityProviders, or searches them by name.
-        async fn list_identity_provider(
-            &self,
-            request: tonic::Request<super::ListIdentityProviderOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::IdentityProviderList>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListIdentityProviderOptions>,
+        ) -> ResponseFuture<'f, super::IdentityProviderList> {
+            server::unimplemented()
         }
         /// Updates an IdentityProvider. Disabling it ends the Sessions that it started.
-        async fn update_identity_provider(
-            &self,
-            request: tonic::Request<super::IdentityProvider>,
-        ) -> std::result::Result<
-            tonic::Response<super::IdentityProvider>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::IdentityProvider>,
+        ) -> ResponseFuture<'f, super::IdentityProvider> {
+            server::unimplemented()
         }
         /// Deletes an IdentityProvider, unless a resource names it. The Sessions that it started end.
-        async fn delete_identity_provider(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Region. Only the cluster writes Regions.
-        async fn get_region(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Region>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_region<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Region> {
+            server::unimplemented()
         }
         /// Lists the cluster's Regions.
-        async fn list_region(
-            &self,
-            request: tonic::Request<super::ListRegionOptions>,
-        ) -> std::result::Result<tonic::Response<super::RegionList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_region<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListRegionOptions>,
+        ) -> ResponseFuture<'f, super::RegionList> {
+            server::unimplemented()
         }
         /// Lists the Gateways of all nodes, or of one Region.
-        async fn list_gateway(
-            &self,
-            request: tonic::Request<super::ListGatewayOptions>,
-        ) -> std::result::Result<tonic::Response<super::GatewayList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_gateway<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListGatewayOptions>,
+        ) -> ResponseFuture<'f, super::GatewayList> {
+            server::unimplemented()
         }
         /// Returns one Gateway, which is a node's end of tunnels. For the node's health, use GetCluster.
-        async fn get_gateway(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Gateway>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_gateway<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Gateway> {
+            server::unimplemented()
         }
         /// Returns the settings of the whole cluster.
-        async fn get_cluster_config(
-            &self,
-            request: tonic::Request<super::GetClusterConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::ClusterConfig>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_cluster_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetClusterConfigRequest>,
+        ) -> ResponseFuture<'f, super::ClusterConfig> {
+            server::unimplemented()
         }
         /// Replaces the settings of the whole cluster.
-        async fn update_cluster_config(
-            &self,
-            request: tonic::Request<super::ClusterConfig>,
-        ) -> std::result::Result<tonic::Response<super::ClusterConfig>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_cluster_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ClusterConfig>,
+        ) -> ResponseFuture<'f, super::ClusterConfig> {
+            server::unimplemented()
         }
         /// Lists the Authenticators of all Users, or of one.
-        async fn list_authenticator(
-            &self,
-            request: tonic::Request<super::ListAuthenticatorOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::AuthenticatorList>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListAuthenticatorOptions>,
+        ) -> ResponseFuture<'f, super::AuthenticatorList> {
+            server::unimplemented()
         }
         /// Deletes any User's Authenticator, for example after it was lost.
-        async fn delete_authenticator(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns any User's Authenticator, without its secret.
-        async fn get_authenticator(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Authenticator> {
+            server::unimplemented()
         }
         /// Changes an Authenticator's state or display name, for example to approve it.
-        async fn update_authenticator(
-            &self,
-            request: tonic::Request<super::Authenticator>,
-        ) -> std::result::Result<tonic::Response<super::Authenticator>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_authenticator<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Authenticator>,
+        ) -> ResponseFuture<'f, super::Authenticator> {
+            server::unimplemented()
         }
         /// Creates a Budget, which limits what calls to models may cost.
-        async fn create_budget(
-            &self,
-            request: tonic::Request<super::Budget>,
-        ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_budget<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Budget>,
+        ) -> ResponseFuture<'f, super::Budget> {
+            server::unimplemented()
         }
         /// Lists Budgets, with their spending.
-        async fn list_budget(
-            &self,
-            request: tonic::Request<super::ListBudgetOptions>,
-        ) -> std::result::Result<tonic::Response<super::BudgetList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_budget<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListBudgetOptions>,
+        ) -> ResponseFuture<'f, super::BudgetList> {
+            server::unimplemented()
         }
         /// Updates a Budget. Changing an amount keeps the recorded spending.
-        async fn update_budget(
-            &self,
-            request: tonic::Request<super::Budget>,
-        ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_budget<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Budget>,
+        ) -> ResponseFuture<'f, super::Budget> {
+            server::unimplemented()
         }
         /// Deletes a Budget. Its recorded spending counts again if you re-create it in the same period.
-        async fn delete_budget(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_budget<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Budget, with the spending of the current period in `status`.
-        async fn get_budget(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Budget>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_budget<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Budget> {
+            server::unimplemented()
         }
         /// Creates a Notifier. CheckNotifier sends it a test message.
-        async fn create_notifier(
-            &self,
-            request: tonic::Request<super::Notifier>,
-        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Notifier>,
+        ) -> ResponseFuture<'f, super::Notifier> {
+            server::unimplemented()
         }
         /// Lists Notifiers, with the state of their deliveries.
-        async fn list_notifier(
-            &self,
-            request: tonic::Request<super::ListNotifierOptions>,
-        ) -> std::result::Result<tonic::Response<super::NotifierList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListNotifierOptions>,
+        ) -> ResponseFuture<'f, super::NotifierList> {
+            server::unimplemented()
         }
         /// Updates a Notifier. A delivery that is waiting for a retry is tried at once.
-        async fn update_notifier(
-            &self,
-            request: tonic::Request<super::Notifier>,
-        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Notifier>,
+        ) -> ResponseFuture<'f, super::Notifier> {
+            server::unimplemented()
         }
         /// Deletes a Notifier, so that its receiver gets no more messages.
-        async fn delete_notifier(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Notifier, with the state of its deliveries in `status`.
-        async fn get_notifier(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Notifier>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Notifier> {
+            server::unimplemented()
         }
         /// Creates a Config, such as an OpenAPI document or a table of prices.
-        async fn create_config(
-            &self,
-            request: tonic::Request<super::Config>,
-        ) -> std::result::Result<tonic::Response<super::Config>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Config>,
+        ) -> ResponseFuture<'f, super::Config> {
+            server::unimplemented()
         }
         /// Lists Configs, without their `data`.
-        async fn list_config(
-            &self,
-            request: tonic::Request<super::ListConfigOptions>,
-        ) -> std::result::Result<tonic::Response<super::ConfigList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListConfigOptions>,
+        ) -> ResponseFuture<'f, super::ConfigList> {
+            server::unimplemented()
         }
         /// Replaces a Config. The request must include `data`. It is refused if a Service couldn't read its OpenAPI document
         /// or pins afterwards.
-        async fn update_config(
-            &self,
-            request: tonic::Request<super::Config>,
-        ) -> std::result::Result<tonic::Response<super::Config>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn update_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::Config>,
+        ) -> ResponseFuture<'f, super::Config> {
+            server::unimplemented()
         }
         /// Deletes a Config, unless a resource refers to it.
-        async fn delete_config(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
-        ) -> std::result::Result<
-            tonic::Response<super::super::super::meta::v1::OperationResult>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::DeleteOptions>,
+        ) -> ResponseFuture<'f, super::super::super::meta::v1::OperationResult> {
+            server::unimplemented()
         }
         /// Returns one Config, without its `data`.
-        async fn get_config(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Config>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_config<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Config> {
+            server::unimplemented()
         }
     }
-    #[derive(Debug)]
-    pub struct MainServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MainServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MainServiceServer<T>
-    where
-        T: MainService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+    pub type MainServiceServer = server::Server<dyn MainService>;
+    impl server::Dispatch for dyn MainService {
+        const NAME: &'static str = "octelium.api.main.core.v1.MainService";
+        fn dispatch(
+            self: std::sync::Arc<Self>,
+            incoming: server::Incoming,
+        ) -> server::HttpFuture {
+            match incoming.path() {
                 "/octelium.api.main.core.v1.MainService/CreatePolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreatePolicySvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Policy>
-                    for CreatePolicySvc<T> {
-                        type Response = super::Policy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Policy>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreatePolicySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_policy(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListPolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListPolicySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListPolicyOptions>
-                    for ListPolicySvc<T> {
-                        type Response = super::PolicyList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListPolicyOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListPolicySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_policy(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdatePolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdatePolicySvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Policy>
-                    for UpdatePolicySvc<T> {
-                        type Response = super::Policy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Policy>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdatePolicySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_policy(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeletePolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeletePolicySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeletePolicySvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeletePolicySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_policy(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetPolicy" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetPolicySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetPolicySvc<T> {
-                        type Response = super::Policy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_policy(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetPolicySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_policy(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateUserSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::User>
-                    for CreateUserSvc<T> {
-                        type Response = super::User;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::User>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.create_user(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUserSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListUserOptions>
-                    for ListUserSvc<T> {
-                        type Response = super::UserList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUserOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_user(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateUserSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::User>
-                    for UpdateUserSvc<T> {
-                        type Response = super::User;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::User>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.update_user(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteUserSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteUserSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.delete_user(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetUserSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetUserSvc<T> {
-                        type Response = super::User;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_user(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Namespace>
-                    for CreateNamespaceSvc<T> {
-                        type Response = super::Namespace;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Namespace>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.create_namespace(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Namespace>
-                    for UpdateNamespaceSvc<T> {
-                        type Response = super::Namespace;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Namespace>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_namespace(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/ListNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListNamespaceOptions>
-                    for ListNamespaceSvc<T> {
-                        type Response = super::NamespaceList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNamespaceOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_namespace(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteNamespaceSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_namespace(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/GetNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetNamespaceSvc<T> {
-                        type Response = super::Namespace;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_namespace(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateService" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Service>
-                    for CreateServiceSvc<T> {
-                        type Response = super::Service;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Service>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_service(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListService" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListServiceOptions>
-                    for ListServiceSvc<T> {
-                        type Response = super::ServiceList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_service(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateService" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Service>
-                    for UpdateServiceSvc<T> {
-                        type Response = super::Service;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Service>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_service(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteService" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteServiceSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_service(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetService" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetServiceSvc<T> {
-                        type Response = super::Service;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_service(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSessionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListSessionOptions>
-                    for ListSessionSvc<T> {
-                        type Response = super::SessionList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSessionOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSessionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_session(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSessionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteSessionSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSessionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_session(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSessionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetSessionSvc<T> {
-                        type Response = super::Session;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSessionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_session(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateSession" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSessionSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Session>
-                    for UpdateSessionSvc<T> {
-                        type Response = super::Session;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Session>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_session(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSessionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_session(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSecretSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Secret>
-                    for CreateSecretSvc<T> {
-                        type Response = super::Secret;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Secret>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSecretSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_secret(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSecretSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListSecretOptions>
-                    for ListSecretSvc<T> {
-                        type Response = super::SecretList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSecretOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSecretSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_secret(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSecretSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteSecretSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSecretSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_secret(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSecretSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetSecretSvc<T> {
-                        type Response = super::Secret;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSecretSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_secret(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateSecret" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSecretSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Secret>
-                    for UpdateSecretSvc<T> {
-                        type Response = super::Secret;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Secret>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_secret(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSecretSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_secret(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateGroupSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Group>
-                    for CreateGroupSvc<T> {
-                        type Response = super::Group;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Group>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateGroupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_group(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListGroupOptions>
-                    for ListGroupSvc<T> {
-                        type Response = super::GroupList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_group(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateGroupSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Group>
-                    for UpdateGroupSvc<T> {
-                        type Response = super::Group;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Group>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateGroupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_group(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteGroupSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_group(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetGroupSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetGroupSvc<T> {
-                        type Response = super::Group;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetGroupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_group(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListDevice" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListDeviceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListDeviceOptions>
-                    for ListDeviceSvc<T> {
-                        type Response = super::DeviceList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDeviceOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_device(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDeviceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_device(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteDevice" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteDeviceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteDeviceSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_device(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteDeviceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_device(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetDevice" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetDeviceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetDeviceSvc<T> {
-                        type Response = super::Device;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_device(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetDeviceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_device(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateDevice" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateDeviceSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Device>
-                    for UpdateDeviceSvc<T> {
-                        type Response = super::Device;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Device>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_device(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateDeviceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_device(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateCredentialSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Credential>
-                    for CreateCredentialSvc<T> {
-                        type Response = super::Credential;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Credential>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateCredentialSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.create_credential(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateCredentialSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Credential>
-                    for UpdateCredentialSvc<T> {
-                        type Response = super::Credential;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Credential>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateCredentialSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_credential(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteCredentialSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteCredentialSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteCredentialSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_credential(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/ListCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListCredentialSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListCredentialOptions>
-                    for ListCredentialSvc<T> {
-                        type Response = super::CredentialList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListCredentialOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListCredentialSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_credential(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetCredential" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetCredentialSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetCredentialSvc<T> {
-                        type Response = super::Credential;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_credential(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetCredentialSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_credential(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GenerateCredentialToken" => {
-                    #[allow(non_camel_case_types)]
-                    struct GenerateCredentialTokenSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::GenerateCredentialTokenRequest>
-                    for GenerateCredentialTokenSvc<T> {
-                        type Response = super::CredentialToken;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::GenerateCredentialTokenRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::generate_credential_token(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GenerateCredentialTokenSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.generate_credential_token(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/CreateIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateIdentityProviderSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::IdentityProvider>
-                    for CreateIdentityProviderSvc<T> {
-                        type Response = super::IdentityProvider;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IdentityProvider>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_identity_provider(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.create_identity_provider(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/GetIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetIdentityProviderSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetIdentityProviderSvc<T> {
-                        type Response = super::IdentityProvider;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_identity_provider(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.get_identity_provider(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/ListIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListIdentityProviderSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListIdentityProviderOptions>
-                    for ListIdentityProviderSvc<T> {
-                        type Response = super::IdentityProviderList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListIdentityProviderOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_identity_provider(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_identity_provider(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateIdentityProviderSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::IdentityProvider>
-                    for UpdateIdentityProviderSvc<T> {
-                        type Response = super::IdentityProvider;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IdentityProvider>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_identity_provider(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_identity_provider(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteIdentityProviderSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteIdentityProviderSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_identity_provider(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_identity_provider(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/GetRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRegionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetRegionSvc<T> {
-                        type Response = super::Region;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRegionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_region(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListRegion" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRegionSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListRegionOptions>
-                    for ListRegionSvc<T> {
-                        type Response = super::RegionList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRegionOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_region(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRegionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_region(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListGateway" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGatewaySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListGatewayOptions>
-                    for ListGatewaySvc<T> {
-                        type Response = super::GatewayList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGatewayOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_gateway(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGatewaySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_gateway(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetGateway" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetGatewaySvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetGatewaySvc<T> {
-                        type Response = super::Gateway;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_gateway(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetGatewaySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_gateway(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetClusterConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::GetClusterConfigRequest>
-                    for GetClusterConfigSvc<T> {
-                        type Response = super::ClusterConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_cluster_config(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.get_cluster_config(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateClusterConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateClusterConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ClusterConfig>
-                    for UpdateClusterConfigSvc<T> {
-                        type Response = super::ClusterConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClusterConfig>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_cluster_config(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateClusterConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_cluster_config(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/ListAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListAuthenticatorOptions>
-                    for ListAuthenticatorSvc<T> {
-                        type Response = super::AuthenticatorList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAuthenticatorOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteAuthenticatorSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/GetAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetAuthenticatorSvc<T> {
-                        type Response = super::Authenticator;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_authenticator(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.get_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateAuthenticator" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateAuthenticatorSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::Authenticator>
-                    for UpdateAuthenticatorSvc<T> {
-                        type Response = super::Authenticator;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Authenticator>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_authenticator(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateAuthenticatorSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.update_authenticator(request),
+                        )
                 }
                 "/octelium.api.main.core.v1.MainService/CreateBudget" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateBudgetSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Budget>
-                    for CreateBudgetSvc<T> {
-                        type Response = super::Budget;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Budget>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_budget(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateBudgetSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_budget(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListBudget" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListBudgetSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListBudgetOptions>
-                    for ListBudgetSvc<T> {
-                        type Response = super::BudgetList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListBudgetOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_budget(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListBudgetSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_budget(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateBudget" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateBudgetSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Budget>
-                    for UpdateBudgetSvc<T> {
-                        type Response = super::Budget;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Budget>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_budget(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateBudgetSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_budget(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteBudget" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteBudgetSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteBudgetSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_budget(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteBudgetSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_budget(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetBudget" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetBudgetSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetBudgetSvc<T> {
-                        type Response = super::Budget;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_budget(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetBudgetSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_budget(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateNotifierSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Notifier>
-                    for CreateNotifierSvc<T> {
-                        type Response = super::Notifier;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Notifier>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_notifier(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNotifierSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListNotifierOptions>
-                    for ListNotifierSvc<T> {
-                        type Response = super::NotifierList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNotifierOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_notifier(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateNotifierSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Notifier>
-                    for UpdateNotifierSvc<T> {
-                        type Response = super::Notifier;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Notifier>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_notifier(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteNotifierSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteNotifierSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_notifier(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetNotifierSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetNotifierSvc<T> {
-                        type Response = super::Notifier;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_notifier(request))
                 }
                 "/octelium.api.main.core.v1.MainService/CreateConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Config>
-                    for CreateConfigSvc<T> {
-                        type Response = super::Config;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Config>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::create_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.create_config(request))
                 }
                 "/octelium.api.main.core.v1.MainService/ListConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListConfigOptions>
-                    for ListConfigSvc<T> {
-                        type Response = super::ConfigList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListConfigOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_config(request))
                 }
                 "/octelium.api.main.core.v1.MainService/UpdateConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<T: MainService> tonic::server::UnaryService<super::Config>
-                    for UpdateConfigSvc<T> {
-                        type Response = super::Config;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Config>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::update_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.update_config(request))
                 }
                 "/octelium.api.main.core.v1.MainService/DeleteConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::DeleteOptions,
-                    > for DeleteConfigSvc<T> {
-                        type Response = super::super::super::meta::v1::OperationResult;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::DeleteOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::delete_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.delete_config(request))
                 }
                 "/octelium.api.main.core.v1.MainService/GetConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetConfigSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetConfigSvc<T> {
-                        type Response = super::Config;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetConfigSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_config(request))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => server::unknown_method(),
             }
         }
-    }
-    impl<T> Clone for MainServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "octelium.api.main.core.v1.MainService";
-    impl<T> tonic::server::NamedService for MainServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1916,672 +1916,129 @@ impl ::prost::Name for DecideApprovalRequest {
         "/octelium.api.main.user.v1.DecideApprovalRequest".into()
     }
 }
-/// Generated server implementations.
 pub mod main_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MainServiceServer.
-    #[async_trait]
-    pub trait MainService: std::marker::Send + std::marker::Sync + 'static {
+    use crate::rpc::{ResponseFuture, server};
+    pub trait MainService: Send + Sync + 'static {
         /// Opens a tunnel for a CLIENT Session, which lasts as long as the call. It replaces any tunnel that the Session already has.
-        async fn connect(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ConnectRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::ConnectResponse>>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn connect<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<tonic::Streaming<super::ConnectRequest>>,
+        ) -> ResponseFuture<'f, tonic::codegen::BoxStream<super::ConnectResponse>> {
+            server::unimplemented()
         }
         /// Closes the Session's tunnel, on whichever node it ends. The Session stays valid.
-        async fn disconnect(
-            &self,
-            request: tonic::Request<super::DisconnectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DisconnectResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn disconnect<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::DisconnectRequest>,
+        ) -> ResponseFuture<'f, super::DisconnectResponse> {
+            server::unimplemented()
         }
         /// Lists the Services at which some request of the caller could be allowed.
-        async fn list_service(
-            &self,
-            request: tonic::Request<super::ListServiceOptions>,
-        ) -> std::result::Result<tonic::Response<super::ServiceList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListServiceOptions>,
+        ) -> ResponseFuture<'f, super::ServiceList> {
+            server::unimplemented()
         }
         /// Lists the Namespaces that contain a Service that ListService would show.
-        async fn list_namespace(
-            &self,
-            request: tonic::Request<super::ListNamespaceOptions>,
-        ) -> std::result::Result<tonic::Response<super::NamespaceList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_namespace<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListNamespaceOptions>,
+        ) -> ResponseFuture<'f, super::NamespaceList> {
+            server::unimplemented()
         }
         /// Returns the caller's User and Session, and the cluster's domain.
-        async fn get_status(
-            &self,
-            request: tonic::Request<super::GetStatusRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetStatusResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_status<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetStatusRequest>,
+        ) -> ResponseFuture<'f, super::GetStatusResponse> {
+            server::unimplemented()
         }
         /// Returns the host and port of a Service inside the tunnel, and changes nothing. The Session must be connected.
-        async fn set_service_configs(
-            &self,
-            request: tonic::Request<super::SetServiceConfigsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetServiceConfigsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn set_service_configs<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::SetServiceConfigsRequest>,
+        ) -> ResponseFuture<'f, super::SetServiceConfigsResponse> {
+            server::unimplemented()
         }
         /// Returns one Service. NOT_FOUND if ListService wouldn't show it.
-        async fn get_service(
-            &self,
-            request: tonic::Request<super::super::super::meta::v1::GetOptions>,
-        ) -> std::result::Result<tonic::Response<super::Service>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_service<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::super::super::meta::v1::GetOptions>,
+        ) -> ResponseFuture<'f, super::Service> {
+            server::unimplemented()
         }
         /// Lists the pending approvals that the caller has asked for or may decide.
-        async fn list_approval(
-            &self,
-            request: tonic::Request<super::ListApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApprovalList>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_approval<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListApprovalRequest>,
+        ) -> ResponseFuture<'f, super::ApprovalList> {
+            server::unimplemented()
         }
         /// Returns one approval. It includes the whole call until the approval is used or rejected.
-        async fn get_approval(
-            &self,
-            request: tonic::Request<super::GetApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Approval>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_approval<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetApprovalRequest>,
+        ) -> ResponseFuture<'f, super::Approval> {
+            server::unimplemented()
         }
         /// Approves or rejects a request. Repeating a decision changes nothing. A step with `requirePasskey` can be approved only in the portal.
-        async fn decide_approval(
-            &self,
-            request: tonic::Request<super::DecideApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::Approval>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn decide_approval<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::DecideApprovalRequest>,
+        ) -> ResponseFuture<'f, super::Approval> {
+            server::unimplemented()
         }
     }
-    #[derive(Debug)]
-    pub struct MainServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MainServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MainServiceServer<T>
-    where
-        T: MainService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+    pub type MainServiceServer = server::Server<dyn MainService>;
+    impl server::Dispatch for dyn MainService {
+        const NAME: &'static str = "octelium.api.main.user.v1.MainService";
+        fn dispatch(
+            self: std::sync::Arc<Self>,
+            incoming: server::Incoming,
+        ) -> server::HttpFuture {
+            match incoming.path() {
                 "/octelium.api.main.user.v1.MainService/Connect" => {
-                    #[allow(non_camel_case_types)]
-                    struct ConnectSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::StreamingService<super::ConnectRequest>
-                    for ConnectSvc<T> {
-                        type Response = super::ConnectResponse;
-                        type ResponseStream = BoxStream<super::ConnectResponse>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ConnectRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::connect(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ConnectSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.streaming(self, |service, request| service.connect(request))
                 }
                 "/octelium.api.main.user.v1.MainService/Disconnect" => {
-                    #[allow(non_camel_case_types)]
-                    struct DisconnectSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::DisconnectRequest>
-                    for DisconnectSvc<T> {
-                        type Response = super::DisconnectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DisconnectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::disconnect(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DisconnectSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.disconnect(request))
                 }
                 "/octelium.api.main.user.v1.MainService/ListService" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListServiceOptions>
-                    for ListServiceSvc<T> {
-                        type Response = super::ServiceList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_service(request))
                 }
                 "/octelium.api.main.user.v1.MainService/ListNamespace" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListNamespaceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListNamespaceOptions>
-                    for ListNamespaceSvc<T> {
-                        type Response = super::NamespaceList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListNamespaceOptions>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_namespace(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListNamespaceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_namespace(request))
                 }
                 "/octelium.api.main.user.v1.MainService/GetStatus" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetStatusSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::GetStatusRequest>
-                    for GetStatusSvc<T> {
-                        type Response = super::GetStatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetStatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetStatusSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_status(request))
                 }
                 "/octelium.api.main.user.v1.MainService/SetServiceConfigs" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetServiceConfigsSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::SetServiceConfigsRequest>
-                    for SetServiceConfigsSvc<T> {
-                        type Response = super::SetServiceConfigsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetServiceConfigsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::set_service_configs(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetServiceConfigsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.set_service_configs(request),
+                        )
                 }
                 "/octelium.api.main.user.v1.MainService/GetService" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetServiceSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<
-                        super::super::super::meta::v1::GetOptions,
-                    > for GetServiceSvc<T> {
-                        type Response = super::Service;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                super::super::super::meta::v1::GetOptions,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_service(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetServiceSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_service(request))
                 }
                 "/octelium.api.main.user.v1.MainService/ListApproval" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListApprovalSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::ListApprovalRequest>
-                    for ListApprovalSvc<T> {
-                        type Response = super::ApprovalList;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListApprovalRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::list_approval(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListApprovalSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_approval(request))
                 }
                 "/octelium.api.main.user.v1.MainService/GetApproval" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetApprovalSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::GetApprovalRequest>
-                    for GetApprovalSvc<T> {
-                        type Response = super::Approval;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetApprovalRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::get_approval(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetApprovalSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_approval(request))
                 }
                 "/octelium.api.main.user.v1.MainService/DecideApproval" => {
-                    #[allow(non_camel_case_types)]
-                    struct DecideApprovalSvc<T: MainService>(pub Arc<T>);
-                    impl<
-                        T: MainService,
-                    > tonic::server::UnaryService<super::DecideApprovalRequest>
-                    for DecideApprovalSvc<T> {
-                        type Response = super::Approval;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DecideApprovalRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MainService>::decide_approval(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DecideApprovalSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.decide_approval(request))
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => server::unknown_method(),
             }
         }
-    }
-    impl<T> Clone for MainServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "octelium.api.main.user.v1.MainService";
-    impl<T> tonic::server::NamedService for MainServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

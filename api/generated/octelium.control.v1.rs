@@ -6519,3605 +6519,761 @@ impl ::prost::Name for Diagnosis {
         "/octelium.control.v1.Diagnosis".into()
     }
 }
-/// Generated server implementations.
 pub mod control_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ControlServiceServer.
-    #[async_trait]
-    pub trait ControlService: std::marker::Send + std::marker::Sync + 'static {
+    use crate::rpc::{ResponseFuture, server};
+    pub trait ControlService: Send + Sync + 'static {
         /// Creates, updates and deletes any number of resources as one change: all of it takes effect, or nothing.
-        async fn apply(
-            &self,
-            request: tonic::Request<super::ApplyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn apply<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ApplyRequest>,
+        ) -> ResponseFuture<'f, super::ApplyResponse> {
+            server::unimplemented()
         }
         /// Decides the requests of PolicyTests, by the present state or by a planned one. Nothing is changed or sent. Not a read: the caller must
         /// also be allowed to get all that rules read, and with changes Apply.
-        async fn test_policies(
-            &self,
-            request: tonic::Request<super::TestPoliciesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TestPoliciesResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn test_policies<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::TestPoliciesRequest>,
+        ) -> ResponseFuture<'f, super::TestPoliciesResponse> {
+            server::unimplemented()
         }
         /// Decides the recorded requests of all nodes again, by the present state and by a planned one. Not a read: the caller must also be allowed
         /// Apply and ReadAccessLog.
-        async fn replay_access_log(
-            &self,
-            request: tonic::Request<super::ReplayAccessLogRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReplayAccessLogResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn replay_access_log<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ReplayAccessLogRequest>,
+        ) -> ResponseFuture<'f, super::ReplayAccessLogResponse> {
+            server::unimplemented()
         }
         /// Who can call which Service or administer, and by which rule. The caller must also be allowed ListUser and ListService, or have a role
         /// in a team.
-        async fn list_access(
-            &self,
-            request: tonic::Request<super::ListAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListAccessResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_access<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListAccessRequest>,
+        ) -> ResponseFuture<'f, super::ListAccessResponse> {
+            server::unimplemented()
         }
         /// Who would gain or lose access by a change. Not a read: the caller must also be allowed Apply and ListAccess.
-        async fn compare_access(
-            &self,
-            request: tonic::Request<super::CompareAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CompareAccessResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn compare_access<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CompareAccessRequest>,
+        ) -> ResponseFuture<'f, super::CompareAccessResponse> {
+            server::unimplemented()
         }
         /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
-        async fn wait_for_index(
-            &self,
-            request: tonic::Request<super::WaitForIndexRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WaitForIndexResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn wait_for_index<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::WaitForIndexRequest>,
+        ) -> ResponseFuture<'f, super::WaitForIndexResponse> {
+            server::unimplemented()
         }
         /// Waits until a resource of a kind has changed after a log index, or some time has passed.
-        async fn wait_for_change(
-            &self,
-            request: tonic::Request<super::WaitForChangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WaitForChangeResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn wait_for_change<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::WaitForChangeRequest>,
+        ) -> ResponseFuture<'f, super::WaitForChangeResponse> {
+            server::unimplemented()
         }
         /// Suspends a User, Session, Credential, Device, IdentityProvider or team, or ends that, whatever its spec says.
-        async fn set_lock(
-            &self,
-            request: tonic::Request<super::SetLockRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetLockResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn set_lock<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::SetLockRequest>,
+        ) -> ResponseFuture<'f, super::SetLockResponse> {
+            server::unimplemented()
         }
         /// Removes the marks of a task, an API key or a Session. Only a person may: their own, or others' with the right to UpdateSession.
-        async fn clear_marks(
-            &self,
-            request: tonic::Request<super::ClearMarksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ClearMarksResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn clear_marks<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ClearMarksRequest>,
+        ) -> ResponseFuture<'f, super::ClearMarksResponse> {
+            server::unimplemented()
         }
         /// A team's owners, viewers and members, also those from Groups.
-        async fn list_team_members(
-            &self,
-            request: tonic::Request<super::ListTeamMembersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTeamMembersResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_team_members<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListTeamMembersRequest>,
+        ) -> ResponseFuture<'f, super::ListTeamMembersResponse> {
+            server::unimplemented()
         }
         /// What a User has, and the tokens that it has made for others. It has only what the caller could read with other methods.
-        async fn get_offboarding(
-            &self,
-            request: tonic::Request<super::GetOffboardingRequest>,
-        ) -> std::result::Result<tonic::Response<super::Offboarding>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_offboarding<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetOffboardingRequest>,
+        ) -> ResponseFuture<'f, super::Offboarding> {
+            server::unimplemented()
         }
         /// Whether the caller, or another User, may do things to resources. Every Session may ask about itself.
-        async fn list_permissions(
-            &self,
-            request: tonic::Request<super::ListPermissionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPermissionsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_permissions<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListPermissionsRequest>,
+        ) -> ResponseFuture<'f, super::ListPermissionsResponse> {
+            server::unimplemented()
         }
         /// Starts a task below the caller's Session. It needs no rule, but one can deny it.
-        async fn create_task(
-            &self,
-            request: tonic::Request<super::CreateTaskRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateTaskResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_task<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CreateTaskRequest>,
+        ) -> ResponseFuture<'f, super::CreateTaskResponse> {
+            server::unimplemented()
         }
         /// The caller's tasks, and those of others whose Sessions it may list.
-        async fn list_tasks(
-            &self,
-            request: tonic::Request<super::ListTasksRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTasksResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_tasks<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListTasksRequest>,
+        ) -> ResponseFuture<'f, super::ListTasksResponse> {
+            server::unimplemented()
         }
         /// A running or ended task, with its calls and their cost. Those of another User's need the right to call ReadAccessLog.
-        async fn get_task(
-            &self,
-            request: tonic::Request<super::GetTaskRequest>,
-        ) -> std::result::Result<tonic::Response<super::TaskReport>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_task<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetTaskRequest>,
+        ) -> ResponseFuture<'f, super::TaskReport> {
+            server::unimplemented()
         }
         /// Ends a task and its descendants. Someone else's needs the right to delete its Session.
-        async fn end_task(
-            &self,
-            request: tonic::Request<super::EndTaskRequest>,
-        ) -> std::result::Result<tonic::Response<super::Task>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn end_task<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::EndTaskRequest>,
+        ) -> ResponseFuture<'f, super::Task> {
+            server::unimplemented()
         }
         /// Who changed what, the newest first. It has only the resources that the caller may list.
-        async fn list_revisions(
-            &self,
-            request: tonic::Request<super::ListRevisionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRevisionsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_revisions<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListRevisionsRequest>,
+        ) -> ResponseFuture<'f, super::ListRevisionsResponse> {
+            server::unimplemented()
         }
         /// One revision, with all its changes and manifests.
-        async fn get_revision(
-            &self,
-            request: tonic::Request<super::GetRevisionRequest>,
-        ) -> std::result::Result<tonic::Response<super::Revision>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_revision<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetRevisionRequest>,
+        ) -> ResponseFuture<'f, super::Revision> {
+            server::unimplemented()
         }
         /// Undoes a revision as one change. The caller also needs the right to make that change directly.
-        async fn rollback(
-            &self,
-            request: tonic::Request<super::RollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RollbackResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn rollback<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RollbackRequest>,
+        ) -> ResponseFuture<'f, super::RollbackResponse> {
+            server::unimplemented()
         }
         /// A link that opens the console in a browser, once and within 5 minutes. That browser acts as the calling Session, for as long as the
         /// call's access token is valid.
-        async fn get_console_link(
-            &self,
-            request: tonic::Request<super::GetConsoleLinkRequest>,
-        ) -> std::result::Result<tonic::Response<super::ConsoleLink>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_console_link<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetConsoleLinkRequest>,
+        ) -> ResponseFuture<'f, super::ConsoleLink> {
+            server::unimplemented()
         }
         /// Tests an IdentityProvider from the node that answers. Not a read: it sends the client secret to the provider.
-        async fn check_identity_provider(
-            &self,
-            request: tonic::Request<super::CheckIdentityProviderRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckIdentityProviderResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn check_identity_provider<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CheckIdentityProviderRequest>,
+        ) -> ResponseFuture<'f, super::CheckIdentityProviderResponse> {
+            server::unimplemented()
         }
         /// Removes a User's link to an IdentityProvider, and ends the Sessions that came through it.
-        async fn unlink_user(
-            &self,
-            request: tonic::Request<super::UnlinkUserRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::UnlinkUserResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn unlink_user<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::UnlinkUserRequest>,
+        ) -> ResponseFuture<'f, super::UnlinkUserResponse> {
+            server::unimplemented()
         }
         /// The tokens that people have given the gateway for upstreams with `userToken`, without the tokens themselves.
-        async fn list_connections(
-            &self,
-            request: tonic::Request<super::ListConnectionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConnectionsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_connections<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListConnectionsRequest>,
+        ) -> ResponseFuture<'f, super::ListConnectionsResponse> {
+            server::unimplemented()
         }
         /// Ends such connections, and has their providers revoke the tokens.
-        async fn delete_connections(
-            &self,
-            request: tonic::Request<super::DeleteConnectionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteConnectionsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn delete_connections<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::DeleteConnectionsRequest>,
+        ) -> ResponseFuture<'f, super::DeleteConnectionsResponse> {
+            server::unimplemented()
         }
         /// The nodes of the cluster, as its leader sees them and as they say themselves.
-        async fn get_cluster(
-            &self,
-            request: tonic::Request<super::GetClusterRequest>,
-        ) -> std::result::Result<tonic::Response<super::Cluster>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_cluster<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetClusterRequest>,
+        ) -> ResponseFuture<'f, super::Cluster> {
+            server::unimplemented()
         }
         /// Tells a node to have others lead and vote in its place, or ends that.
-        async fn set_node_drained(
-            &self,
-            request: tonic::Request<super::SetNodeDrainedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SetNodeDrainedResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn set_node_drained<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::SetNodeDrainedRequest>,
+        ) -> ResponseFuture<'f, super::SetNodeDrainedResponse> {
+            server::unimplemented()
         }
         /// Takes a node out of the cluster for good.
-        async fn remove_node(
-            &self,
-            request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RemoveNodeResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn remove_node<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RemoveNodeRequest>,
+        ) -> ResponseFuture<'f, super::RemoveNodeResponse> {
+            server::unimplemented()
         }
         /// Makes new keys for the cluster, and changes nothing yet: the caller first stores what it will need afterwards. Whoever may call it
         /// and StartRotation can become root.
-        async fn prepare_rotation(
-            &self,
-            request: tonic::Request<super::PrepareRotationRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PreparedRotation>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn prepare_rotation<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::PrepareRotationRequest>,
+        ) -> ResponseFuture<'f, super::PreparedRotation> {
+            server::unimplemented()
         }
         /// Starts that rotation, which then goes on without the caller. NOT_FOUND unless the node that answers has prepared it last.
-        async fn start_rotation(
-            &self,
-            request: tonic::Request<super::StartRotationRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rotation>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn start_rotation<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::StartRotationRequest>,
+        ) -> ResponseFuture<'f, super::Rotation> {
+            server::unimplemented()
         }
         /// The rotation that is under way, or else the last one.
-        async fn get_rotation(
-            &self,
-            request: tonic::Request<super::GetRotationRequest>,
-        ) -> std::result::Result<tonic::Response<super::Rotation>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_rotation<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetRotationRequest>,
+        ) -> ResponseFuture<'f, super::Rotation> {
+            server::unimplemented()
         }
         /// The counters of strict rate limits, the fullest first.
-        async fn list_rate_limits(
-            &self,
-            request: tonic::Request<super::ListRateLimitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListRateLimitsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_rate_limits<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListRateLimitsRequest>,
+        ) -> ResponseFuture<'f, super::ListRateLimitsResponse> {
+            server::unimplemented()
         }
         /// Forgets what counters of strict rate limits have admitted so far.
-        async fn reset_rate_limits(
-            &self,
-            request: tonic::Request<super::ResetRateLimitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResetRateLimitsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn reset_rate_limits<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ResetRateLimitsRequest>,
+        ) -> ResponseFuture<'f, super::ResetRateLimitsResponse> {
+            server::unimplemented()
         }
         /// Frees what nodes hold of budgets, and keeps what was spent.
-        async fn release_rate_limits(
-            &self,
-            request: tonic::Request<super::ReleaseRateLimitsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseRateLimitsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn release_rate_limits<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ReleaseRateLimitsRequest>,
+        ) -> ResponseFuture<'f, super::ReleaseRateLimitsResponse> {
+            server::unimplemented()
         }
         /// The batches at providers that aren't charged yet.
-        async fn list_batches(
-            &self,
-            request: tonic::Request<super::ListBatchesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBatchesResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_batches<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListBatchesRequest>,
+        ) -> ResponseFuture<'f, super::ListBatchesResponse> {
+            server::unimplemented()
         }
         /// Frees what a batch holds of budgets. It is still charged if it has results.
-        async fn release_batch(
-            &self,
-            request: tonic::Request<super::ReleaseBatchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseBatchResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn release_batch<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ReleaseBatchRequest>,
+        ) -> ResponseFuture<'f, super::ReleaseBatchResponse> {
+            server::unimplemented()
         }
         /// What requests to language models have used and cost. Not a read: it shows who did what.
-        async fn summarize_usage(
-            &self,
-            request: tonic::Request<super::SummarizeUsageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SummarizeUsageResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn summarize_usage<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::SummarizeUsageRequest>,
+        ) -> ResponseFuture<'f, super::SummarizeUsageResponse> {
+            server::unimplemented()
         }
         /// The prices of a Service's targets, or those of the cluster's table.
-        async fn list_prices(
-            &self,
-            request: tonic::Request<super::ListPricesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPricesResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_prices<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListPricesRequest>,
+        ) -> ResponseFuture<'f, super::ListPricesResponse> {
+            server::unimplemented()
         }
         /// Loads a table of models over the built-in one, for the whole cluster. It replaces the one that was loaded before.
-        async fn load_prices(
-            &self,
-            request: tonic::Request<super::LoadPricesRequest>,
-        ) -> std::result::Result<tonic::Response<super::PriceChanges>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn load_prices<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::LoadPricesRequest>,
+        ) -> ResponseFuture<'f, super::PriceChanges> {
+            server::unimplemented()
         }
         /// Removes the loaded table.
-        async fn reset_prices(
-            &self,
-            request: tonic::Request<super::ResetPricesRequest>,
-        ) -> std::result::Result<tonic::Response<super::PriceChanges>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn reset_prices<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ResetPricesRequest>,
+        ) -> ResponseFuture<'f, super::PriceChanges> {
+            server::unimplemented()
         }
         /// How the targets of a Service's models are doing, on all nodes.
-        async fn list_targets(
-            &self,
-            request: tonic::Request<super::ListTargetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTargetsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_targets<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListTargetsRequest>,
+        ) -> ResponseFuture<'f, super::ListTargetsResponse> {
+            server::unimplemented()
         }
         /// Requests, refusals, errors and latency of all nodes within the last 13 months. It needs no access log, and names no callers.
-        async fn get_traffic(
-            &self,
-            request: tonic::Request<super::GetTrafficRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetTrafficResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_traffic<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetTrafficRequest>,
+        ) -> ResponseFuture<'f, super::GetTrafficResponse> {
+            server::unimplemented()
         }
         /// How Services and their upstreams are doing, by the requests of the last five minutes on all nodes.
-        async fn list_service_health(
-            &self,
-            request: tonic::Request<super::ListServiceHealthRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceHealthResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_service_health<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListServiceHealthRequest>,
+        ) -> ResponseFuture<'f, super::ListServiceHealthResponse> {
+            server::unimplemented()
         }
         /// What needs attention now, which is also what Notifiers send. It has only what the caller could read with other methods.
-        async fn list_events(
-            &self,
-            request: tonic::Request<super::ListEventsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListEventsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_events<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListEventsRequest>,
+        ) -> ResponseFuture<'f, super::ListEventsResponse> {
+            server::unimplemented()
         }
         /// The tools that a User would see at an MCP Service. Not a read: it asks the servers, with that User's credentials.
-        async fn preview_tools(
-            &self,
-            request: tonic::Request<super::PreviewToolsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PreviewToolsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn preview_tools<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::PreviewToolsRequest>,
+        ) -> ResponseFuture<'f, super::PreviewToolsResponse> {
+            server::unimplemented()
         }
         /// Sends tiny requests to the targets of a Service's models. Not a read: providers bill them, and no policy or budget applies.
-        async fn check_models(
-            &self,
-            request: tonic::Request<super::CheckModelsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckModelsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn check_models<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CheckModelsRequest>,
+        ) -> ResponseFuture<'f, super::CheckModelsResponse> {
+            server::unimplemented()
         }
         /// Sends a test message to a Notifier's receiver, once and ahead of those that wait. RESOURCE_EXHAUSTED after ten in a minute.
-        async fn check_notifier(
-            &self,
-            request: tonic::Request<super::CheckNotifierRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckNotifierResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn check_notifier<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CheckNotifierRequest>,
+        ) -> ResponseFuture<'f, super::CheckNotifierResponse> {
+            server::unimplemented()
         }
         /// The names that have a certificate from a file, a Secret or ACME, or that wait for one.
-        async fn list_certificates(
-            &self,
-            request: tonic::Request<super::ListCertificatesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListCertificatesResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn list_certificates<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListCertificatesRequest>,
+        ) -> ResponseFuture<'f, super::ListCertificatesResponse> {
+            server::unimplemented()
         }
         /// Drops responses that the cache plugins of a Service have stored, on all nodes.
-        async fn purge_cache(
-            &self,
-            request: tonic::Request<super::PurgeCacheRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PurgeCacheResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn purge_cache<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::PurgeCacheRequest>,
+        ) -> ResponseFuture<'f, super::PurgeCacheResponse> {
+            server::unimplemented()
         }
         /// What the caches of all nodes hold, and how requests were answered.
-        async fn get_cache_stats(
-            &self,
-            request: tonic::Request<super::GetCacheStatsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetCacheStatsResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_cache_stats<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetCacheStatsRequest>,
+        ) -> ResponseFuture<'f, super::GetCacheStatsResponse> {
+            server::unimplemented()
         }
         /// The access records of all nodes. Not a read: records show who did what, and may hold bodies.
-        async fn read_access_log(
-            &self,
-            request: tonic::Request<super::ReadAccessLogRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadAccessLogResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn read_access_log<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ReadAccessLogRequest>,
+        ) -> ResponseFuture<'f, super::ReadAccessLogResponse> {
+            server::unimplemented()
         }
         /// The same records, added up by Service, User and error code.
-        async fn summarize_access_log(
-            &self,
-            request: tonic::Request<super::SummarizeAccessLogRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SummarizeAccessLogResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn summarize_access_log<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::SummarizeAccessLogRequest>,
+        ) -> ResponseFuture<'f, super::SummarizeAccessLogResponse> {
+            server::unimplemented()
         }
         /// Why a recorded request was decided as it was. Not a read: it shows a record, so the caller must also be allowed ReadAccessLog. Without
         /// that, callers learn the outcome of their own requests.
-        async fn explain_decision(
-            &self,
-            request: tonic::Request<super::ExplainDecisionRequest>,
-        ) -> std::result::Result<tonic::Response<super::Explanation>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn explain_decision<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ExplainDecisionRequest>,
+        ) -> ResponseFuture<'f, super::Explanation> {
+            server::unimplemented()
         }
         /// The same for a request that is never sent. Not a read: if the caller is allowed PreviewTools, it may ask MCP servers for their lists.
-        async fn explain_request(
-            &self,
-            request: tonic::Request<super::ExplainRequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::Explanation>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn explain_request<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ExplainRequestRequest>,
+        ) -> ResponseFuture<'f, super::Explanation> {
+            server::unimplemented()
         }
         /// The prompt and the answer of a recent call to a Service with `recordContent`. Not a read: no other method shows them, so it is a right of
         /// its own. Its access record names the call.
-        async fn read_call_content(
-            &self,
-            request: tonic::Request<super::ReadCallContentRequest>,
-        ) -> std::result::Result<tonic::Response<super::CallContent>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn read_call_content<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ReadCallContentRequest>,
+        ) -> ResponseFuture<'f, super::CallContent> {
+            server::unimplemented()
         }
         /// Erases a User's recorded content and stored conversations on all nodes, also on those that are down. Its access record names the User.
-        async fn erase_content(
-            &self,
-            request: tonic::Request<super::EraseContentRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::EraseContentResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn erase_content<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::EraseContentRequest>,
+        ) -> ResponseFuture<'f, super::EraseContentResponse> {
+            server::unimplemented()
         }
         /// An archive for a bug report, without secrets or prompts. It needs no quorum. Not a read: it shows the nodes' settings and logs.
-        async fn diagnose(
-            &self,
-            request: tonic::Request<super::DiagnoseRequest>,
-        ) -> std::result::Result<tonic::Response<super::Diagnosis>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn diagnose<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::DiagnoseRequest>,
+        ) -> ResponseFuture<'f, super::Diagnosis> {
+            server::unimplemented()
         }
         /// The whole configuration with its secrets, sealed under a passphrase. Not a read: whoever may call it may learn every secret.
-        async fn create_backup(
-            &self,
-            request: tonic::Request<super::CreateBackupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<BoxStream<super::BackupPart>>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn create_backup<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CreateBackupRequest>,
+        ) -> ResponseFuture<'f, tonic::codegen::BoxStream<super::BackupPart>> {
+            server::unimplemented()
         }
         /// Makes the configuration what a backup says: as one change up to 12 MiB, otherwise as several.
-        async fn restore_backup(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreBackupResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn restore_backup<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
+        ) -> ResponseFuture<'f, super::RestoreBackupResponse> {
+            server::unimplemented()
         }
     }
-    #[derive(Debug)]
-    pub struct ControlServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> ControlServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ControlServiceServer<T>
-    where
-        T: ControlService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+    pub type ControlServiceServer = server::Server<dyn ControlService>;
+    impl server::Dispatch for dyn ControlService {
+        const NAME: &'static str = "octelium.control.v1.ControlService";
+        fn dispatch(
+            self: std::sync::Arc<Self>,
+            incoming: server::Incoming,
+        ) -> server::HttpFuture {
+            match incoming.path() {
                 "/octelium.control.v1.ControlService/Apply" => {
-                    #[allow(non_camel_case_types)]
-                    struct ApplySvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ApplyRequest> for ApplySvc<T> {
-                        type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ApplyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::apply(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ApplySvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.apply(request))
                 }
                 "/octelium.control.v1.ControlService/TestPolicies" => {
-                    #[allow(non_camel_case_types)]
-                    struct TestPoliciesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::TestPoliciesRequest>
-                    for TestPoliciesSvc<T> {
-                        type Response = super::TestPoliciesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TestPoliciesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::test_policies(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TestPoliciesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.test_policies(request))
                 }
                 "/octelium.control.v1.ControlService/ReplayAccessLog" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplayAccessLogSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ReplayAccessLogRequest>
-                    for ReplayAccessLogSvc<T> {
-                        type Response = super::ReplayAccessLogResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplayAccessLogRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::replay_access_log(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplayAccessLogSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.replay_access_log(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ListAccess" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAccessSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListAccessRequest>
-                    for ListAccessSvc<T> {
-                        type Response = super::ListAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAccessRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_access(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAccessSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_access(request))
                 }
                 "/octelium.control.v1.ControlService/CompareAccess" => {
-                    #[allow(non_camel_case_types)]
-                    struct CompareAccessSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::CompareAccessRequest>
-                    for CompareAccessSvc<T> {
-                        type Response = super::CompareAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CompareAccessRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::compare_access(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CompareAccessSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.compare_access(request))
                 }
                 "/octelium.control.v1.ControlService/WaitForIndex" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitForIndexSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::WaitForIndexRequest>
-                    for WaitForIndexSvc<T> {
-                        type Response = super::WaitForIndexResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitForIndexRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::wait_for_index(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitForIndexSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.wait_for_index(request))
                 }
                 "/octelium.control.v1.ControlService/WaitForChange" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitForChangeSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::WaitForChangeRequest>
-                    for WaitForChangeSvc<T> {
-                        type Response = super::WaitForChangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitForChangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::wait_for_change(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitForChangeSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.wait_for_change(request))
                 }
                 "/octelium.control.v1.ControlService/SetLock" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetLockSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::SetLockRequest>
-                    for SetLockSvc<T> {
-                        type Response = super::SetLockResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetLockRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::set_lock(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetLockSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.set_lock(request))
                 }
                 "/octelium.control.v1.ControlService/ClearMarks" => {
-                    #[allow(non_camel_case_types)]
-                    struct ClearMarksSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ClearMarksRequest>
-                    for ClearMarksSvc<T> {
-                        type Response = super::ClearMarksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ClearMarksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::clear_marks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ClearMarksSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.clear_marks(request))
                 }
                 "/octelium.control.v1.ControlService/ListTeamMembers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTeamMembersSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListTeamMembersRequest>
-                    for ListTeamMembersSvc<T> {
-                        type Response = super::ListTeamMembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTeamMembersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_team_members(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTeamMembersSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_team_members(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/GetOffboarding" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetOffboardingSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetOffboardingRequest>
-                    for GetOffboardingSvc<T> {
-                        type Response = super::Offboarding;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetOffboardingRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_offboarding(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetOffboardingSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_offboarding(request))
                 }
                 "/octelium.control.v1.ControlService/ListPermissions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListPermissionsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListPermissionsRequest>
-                    for ListPermissionsSvc<T> {
-                        type Response = super::ListPermissionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListPermissionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_permissions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListPermissionsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_permissions(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/CreateTask" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTaskSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::CreateTaskRequest>
-                    for CreateTaskSvc<T> {
-                        type Response = super::CreateTaskResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTaskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::create_task(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTaskSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.create_task(request))
                 }
                 "/octelium.control.v1.ControlService/ListTasks" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTasksSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListTasksRequest>
-                    for ListTasksSvc<T> {
-                        type Response = super::ListTasksResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTasksRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_tasks(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTasksSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_tasks(request))
                 }
                 "/octelium.control.v1.ControlService/GetTask" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetTaskSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetTaskRequest>
-                    for GetTaskSvc<T> {
-                        type Response = super::TaskReport;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetTaskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_task(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetTaskSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_task(request))
                 }
                 "/octelium.control.v1.ControlService/EndTask" => {
-                    #[allow(non_camel_case_types)]
-                    struct EndTaskSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::EndTaskRequest>
-                    for EndTaskSvc<T> {
-                        type Response = super::Task;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EndTaskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::end_task(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EndTaskSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.end_task(request))
                 }
                 "/octelium.control.v1.ControlService/ListRevisions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRevisionsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListRevisionsRequest>
-                    for ListRevisionsSvc<T> {
-                        type Response = super::ListRevisionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRevisionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_revisions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRevisionsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_revisions(request))
                 }
                 "/octelium.control.v1.ControlService/GetRevision" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRevisionSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetRevisionRequest>
-                    for GetRevisionSvc<T> {
-                        type Response = super::Revision;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRevisionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_revision(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRevisionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_revision(request))
                 }
                 "/octelium.control.v1.ControlService/Rollback" => {
-                    #[allow(non_camel_case_types)]
-                    struct RollbackSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::RollbackRequest>
-                    for RollbackSvc<T> {
-                        type Response = super::RollbackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RollbackRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::rollback(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RollbackSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.rollback(request))
                 }
                 "/octelium.control.v1.ControlService/GetConsoleLink" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetConsoleLinkSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetConsoleLinkRequest>
-                    for GetConsoleLinkSvc<T> {
-                        type Response = super::ConsoleLink;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetConsoleLinkRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_console_link(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetConsoleLinkSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.get_console_link(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/CheckIdentityProvider" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckIdentityProviderSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::CheckIdentityProviderRequest>
-                    for CheckIdentityProviderSvc<T> {
-                        type Response = super::CheckIdentityProviderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckIdentityProviderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::check_identity_provider(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckIdentityProviderSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.check_identity_provider(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/UnlinkUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnlinkUserSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::UnlinkUserRequest>
-                    for UnlinkUserSvc<T> {
-                        type Response = super::UnlinkUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnlinkUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::unlink_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnlinkUserSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.unlink_user(request))
                 }
                 "/octelium.control.v1.ControlService/ListConnections" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListConnectionsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListConnectionsRequest>
-                    for ListConnectionsSvc<T> {
-                        type Response = super::ListConnectionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListConnectionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_connections(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListConnectionsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_connections(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/DeleteConnections" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteConnectionsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::DeleteConnectionsRequest>
-                    for DeleteConnectionsSvc<T> {
-                        type Response = super::DeleteConnectionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteConnectionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::delete_connections(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteConnectionsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.delete_connections(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/GetCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetClusterRequest>
-                    for GetClusterSvc<T> {
-                        type Response = super::Cluster;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_cluster(request))
                 }
                 "/octelium.control.v1.ControlService/SetNodeDrained" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetNodeDrainedSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::SetNodeDrainedRequest>
-                    for SetNodeDrainedSvc<T> {
-                        type Response = super::SetNodeDrainedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetNodeDrainedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::set_node_drained(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetNodeDrainedSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.set_node_drained(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.remove_node(request))
                 }
                 "/octelium.control.v1.ControlService/PrepareRotation" => {
-                    #[allow(non_camel_case_types)]
-                    struct PrepareRotationSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::PrepareRotationRequest>
-                    for PrepareRotationSvc<T> {
-                        type Response = super::PreparedRotation;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PrepareRotationRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::prepare_rotation(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PrepareRotationSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.prepare_rotation(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/StartRotation" => {
-                    #[allow(non_camel_case_types)]
-                    struct StartRotationSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::StartRotationRequest>
-                    for StartRotationSvc<T> {
-                        type Response = super::Rotation;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StartRotationRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::start_rotation(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StartRotationSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.start_rotation(request))
                 }
                 "/octelium.control.v1.ControlService/GetRotation" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetRotationSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetRotationRequest>
-                    for GetRotationSvc<T> {
-                        type Response = super::Rotation;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRotationRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_rotation(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetRotationSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_rotation(request))
                 }
                 "/octelium.control.v1.ControlService/ListRateLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRateLimitsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListRateLimitsRequest>
-                    for ListRateLimitsSvc<T> {
-                        type Response = super::ListRateLimitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRateLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_rate_limits(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRateLimitsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_rate_limits(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ResetRateLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResetRateLimitsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ResetRateLimitsRequest>
-                    for ResetRateLimitsSvc<T> {
-                        type Response = super::ResetRateLimitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResetRateLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::reset_rate_limits(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResetRateLimitsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.reset_rate_limits(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ReleaseRateLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseRateLimitsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ReleaseRateLimitsRequest>
-                    for ReleaseRateLimitsSvc<T> {
-                        type Response = super::ReleaseRateLimitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseRateLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::release_rate_limits(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseRateLimitsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.release_rate_limits(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ListBatches" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListBatchesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListBatchesRequest>
-                    for ListBatchesSvc<T> {
-                        type Response = super::ListBatchesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListBatchesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_batches(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListBatchesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_batches(request))
                 }
                 "/octelium.control.v1.ControlService/ReleaseBatch" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseBatchSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ReleaseBatchRequest>
-                    for ReleaseBatchSvc<T> {
-                        type Response = super::ReleaseBatchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseBatchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::release_batch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseBatchSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.release_batch(request))
                 }
                 "/octelium.control.v1.ControlService/SummarizeUsage" => {
-                    #[allow(non_camel_case_types)]
-                    struct SummarizeUsageSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::SummarizeUsageRequest>
-                    for SummarizeUsageSvc<T> {
-                        type Response = super::SummarizeUsageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SummarizeUsageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::summarize_usage(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SummarizeUsageSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.summarize_usage(request))
                 }
                 "/octelium.control.v1.ControlService/ListPrices" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListPricesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListPricesRequest>
-                    for ListPricesSvc<T> {
-                        type Response = super::ListPricesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListPricesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_prices(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListPricesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_prices(request))
                 }
                 "/octelium.control.v1.ControlService/LoadPrices" => {
-                    #[allow(non_camel_case_types)]
-                    struct LoadPricesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::LoadPricesRequest>
-                    for LoadPricesSvc<T> {
-                        type Response = super::PriceChanges;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LoadPricesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::load_prices(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LoadPricesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.load_prices(request))
                 }
                 "/octelium.control.v1.ControlService/ResetPrices" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResetPricesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ResetPricesRequest>
-                    for ResetPricesSvc<T> {
-                        type Response = super::PriceChanges;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResetPricesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::reset_prices(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResetPricesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.reset_prices(request))
                 }
                 "/octelium.control.v1.ControlService/ListTargets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTargetsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListTargetsRequest>
-                    for ListTargetsSvc<T> {
-                        type Response = super::ListTargetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTargetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_targets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTargetsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.list_targets(request))
                 }
                 "/octelium.control.v1.ControlService/GetTraffic" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetTrafficSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetTrafficRequest>
-                    for GetTrafficSvc<T> {
-                        type Response = super::GetTrafficResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetTrafficRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_traffic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetTrafficSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.get_traffic(request))
                 }
                 "/octelium.control.v1.ControlService/ListServiceHealth" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceHealthSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListServiceHealthRequest>
-                    for ListServiceHealthSvc<T> {
-                        type Response = super::ListServiceHealthResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceHealthRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_service_health(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceHealthSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_service_health(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ListEvents" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListEventsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListEventsRequest>
-                    for ListEventsSvc<T> {
-                        type Response = super::ListEventsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListEventsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_events(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListEventsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.list_events(request))
                 }
                 "/octelium.control.v1.ControlService/PreviewTools" => {
-                    #[allow(non_camel_case_types)]
-                    struct PreviewToolsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::PreviewToolsRequest>
-                    for PreviewToolsSvc<T> {
-                        type Response = super::PreviewToolsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PreviewToolsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::preview_tools(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PreviewToolsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.preview_tools(request))
                 }
                 "/octelium.control.v1.ControlService/CheckModels" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckModelsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::CheckModelsRequest>
-                    for CheckModelsSvc<T> {
-                        type Response = super::CheckModelsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckModelsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::check_models(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckModelsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.check_models(request))
                 }
                 "/octelium.control.v1.ControlService/CheckNotifier" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckNotifierSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::CheckNotifierRequest>
-                    for CheckNotifierSvc<T> {
-                        type Response = super::CheckNotifierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckNotifierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::check_notifier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckNotifierSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.check_notifier(request))
                 }
                 "/octelium.control.v1.ControlService/ListCertificates" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListCertificatesSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ListCertificatesRequest>
-                    for ListCertificatesSvc<T> {
-                        type Response = super::ListCertificatesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListCertificatesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::list_certificates(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListCertificatesSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_certificates(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/PurgeCache" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeCacheSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::PurgeCacheRequest>
-                    for PurgeCacheSvc<T> {
-                        type Response = super::PurgeCacheResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeCacheRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::purge_cache(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeCacheSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.purge_cache(request))
                 }
                 "/octelium.control.v1.ControlService/GetCacheStats" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetCacheStatsSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::GetCacheStatsRequest>
-                    for GetCacheStatsSvc<T> {
-                        type Response = super::GetCacheStatsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetCacheStatsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::get_cache_stats(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetCacheStatsSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_cache_stats(request))
                 }
                 "/octelium.control.v1.ControlService/ReadAccessLog" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadAccessLogSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ReadAccessLogRequest>
-                    for ReadAccessLogSvc<T> {
-                        type Response = super::ReadAccessLogResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadAccessLogRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::read_access_log(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadAccessLogSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.read_access_log(request))
                 }
                 "/octelium.control.v1.ControlService/SummarizeAccessLog" => {
-                    #[allow(non_camel_case_types)]
-                    struct SummarizeAccessLogSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::SummarizeAccessLogRequest>
-                    for SummarizeAccessLogSvc<T> {
-                        type Response = super::SummarizeAccessLogResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SummarizeAccessLogRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::summarize_access_log(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SummarizeAccessLogSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.summarize_access_log(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ExplainDecision" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExplainDecisionSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ExplainDecisionRequest>
-                    for ExplainDecisionSvc<T> {
-                        type Response = super::Explanation;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainDecisionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::explain_decision(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExplainDecisionSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.explain_decision(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ExplainRequest" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExplainRequestSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ExplainRequestRequest>
-                    for ExplainRequestSvc<T> {
-                        type Response = super::Explanation;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExplainRequestRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::explain_request(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExplainRequestSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.explain_request(request))
                 }
                 "/octelium.control.v1.ControlService/ReadCallContent" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadCallContentSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::ReadCallContentRequest>
-                    for ReadCallContentSvc<T> {
-                        type Response = super::CallContent;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadCallContentRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::read_call_content(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadCallContentSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.read_call_content(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/EraseContent" => {
-                    #[allow(non_camel_case_types)]
-                    struct EraseContentSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::EraseContentRequest>
-                    for EraseContentSvc<T> {
-                        type Response = super::EraseContentResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EraseContentRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::erase_content(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EraseContentSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.erase_content(request))
                 }
                 "/octelium.control.v1.ControlService/Diagnose" => {
-                    #[allow(non_camel_case_types)]
-                    struct DiagnoseSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::UnaryService<super::DiagnoseRequest>
-                    for DiagnoseSvc<T> {
-                        type Response = super::Diagnosis;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DiagnoseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::diagnose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DiagnoseSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming.unary(self, |service, request| service.diagnose(request))
                 }
                 "/octelium.control.v1.ControlService/CreateBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateBackupSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::ServerStreamingService<super::CreateBackupRequest>
-                    for CreateBackupSvc<T> {
-                        type Response = super::BackupPart;
-                        type ResponseStream = BoxStream<super::BackupPart>;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::create_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateBackupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .server_streaming(
+                            self,
+                            |service, request| service.create_backup(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/RestoreBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreBackupSvc<T: ControlService>(pub Arc<T>);
-                    impl<
-                        T: ControlService,
-                    > tonic::server::ClientStreamingService<super::RestoreBackupRequest>
-                    for RestoreBackupSvc<T> {
-                        type Response = super::RestoreBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::RestoreBackupRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControlService>::restore_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreBackupSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.client_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .client_streaming(
+                            self,
+                            |service, request| service.restore_backup(request),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => server::unknown_method(),
             }
         }
-    }
-    impl<T> Clone for ControlServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "octelium.control.v1.ControlService";
-    impl<T> tonic::server::NamedService for ControlServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Generated server implementations.
 pub mod login_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with LoginServiceServer.
-    #[async_trait]
-    pub trait LoginService: std::marker::Send + std::marker::Sync + 'static {
+    use crate::rpc::{ResponseFuture, server};
+    /// What a command line needs for a person's log-in. Anyone may call it.
+    pub trait LoginService: Send + Sync + 'static {
         /// Where people log in.
-        async fn get_login_page(
-            &self,
-            request: tonic::Request<super::GetLoginPageRequest>,
-        ) -> std::result::Result<tonic::Response<super::LoginPage>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn get_login_page<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetLoginPageRequest>,
+        ) -> ResponseFuture<'f, super::LoginPage> {
+            server::unimplemented()
         }
         /// Begins a log-in that a person approves in any browser (RFC 8628).
-        async fn begin_device_login(
-            &self,
-            request: tonic::Request<super::BeginDeviceLoginRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeviceLogin>, tonic::Status> {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn begin_device_login<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::BeginDeviceLoginRequest>,
+        ) -> ResponseFuture<'f, super::DeviceLogin> {
+            server::unimplemented()
         }
         /// Asks whether they have. UNAUTHENTICATED if the code is unknown or has expired.
-        async fn poll_device_login(
-            &self,
-            request: tonic::Request<super::PollDeviceLoginRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PollDeviceLoginResponse>,
-            tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("Not yet implemented"))
+        fn poll_device_login<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::PollDeviceLoginRequest>,
+        ) -> ResponseFuture<'f, super::PollDeviceLoginResponse> {
+            server::unimplemented()
         }
     }
-    /// What a command line needs for a person's log-in. Anyone may call it.
-    #[derive(Debug)]
-    pub struct LoginServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> LoginServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for LoginServiceServer<T>
-    where
-        T: LoginService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
+    pub type LoginServiceServer = server::Server<dyn LoginService>;
+    impl server::Dispatch for dyn LoginService {
+        const NAME: &'static str = "octelium.control.v1.LoginService";
+        fn dispatch(
+            self: std::sync::Arc<Self>,
+            incoming: server::Incoming,
+        ) -> server::HttpFuture {
+            match incoming.path() {
                 "/octelium.control.v1.LoginService/GetLoginPage" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetLoginPageSvc<T: LoginService>(pub Arc<T>);
-                    impl<
-                        T: LoginService,
-                    > tonic::server::UnaryService<super::GetLoginPageRequest>
-                    for GetLoginPageSvc<T> {
-                        type Response = super::LoginPage;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetLoginPageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LoginService>::get_login_page(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetLoginPageSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(self, |service, request| service.get_login_page(request))
                 }
                 "/octelium.control.v1.LoginService/BeginDeviceLogin" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginDeviceLoginSvc<T: LoginService>(pub Arc<T>);
-                    impl<
-                        T: LoginService,
-                    > tonic::server::UnaryService<super::BeginDeviceLoginRequest>
-                    for BeginDeviceLoginSvc<T> {
-                        type Response = super::DeviceLogin;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BeginDeviceLoginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LoginService>::begin_device_login(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginDeviceLoginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.begin_device_login(request),
+                        )
                 }
                 "/octelium.control.v1.LoginService/PollDeviceLogin" => {
-                    #[allow(non_camel_case_types)]
-                    struct PollDeviceLoginSvc<T: LoginService>(pub Arc<T>);
-                    impl<
-                        T: LoginService,
-                    > tonic::server::UnaryService<super::PollDeviceLoginRequest>
-                    for PollDeviceLoginSvc<T> {
-                        type Response = super::PollDeviceLoginResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PollDeviceLoginRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LoginService>::poll_device_login(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PollDeviceLoginSvc(inner);
-                        let codec = crate::strict::StrictCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.poll_device_login(request),
+                        )
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => server::unknown_method(),
             }
         }
-    }
-    impl<T> Clone for LoginServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "octelium.control.v1.LoginService";
-    impl<T> tonic::server::NamedService for LoginServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
     }
 }

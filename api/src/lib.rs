@@ -41,6 +41,7 @@ pub mod reference;
 pub mod review;
 pub mod revision;
 pub mod route;
+pub mod rpc;
 pub mod status;
 pub mod strict;
 pub mod subrequests;

@@ -4,8 +4,8 @@
 
 use std::marker::PhantomData;
 
-use prost::{Message, Name};
-use prost_reflect::{DynamicMessage, Value};
+use prost::{DecodeError, Message, Name};
+use prost_reflect::{DynamicMessage, MessageDescriptor, Value};
 use tonic::{
     Status,
     codec::{BufferSettings, Codec, DecodeBuf, Decoder},
@@ -45,7 +45,7 @@ where
 
 /// Buffers start small and grow with their messages: an idle `Connect` keeps them. The second figure, at which a stream's
 /// messages are sent without waiting for more, is tonic's default.
-fn buffers() -> BufferSettings {
+pub(crate) fn buffers() -> BufferSettings {
     BufferSettings::new(512, 32 << 10)
 }
 
@@ -70,13 +70,22 @@ impl<D: Message + Name + Default> Decoder for StrictDecoder<D> {
 
 /// Decodes `bytes`, or says in a sentence what is wrong with them, unknown fields included.
 pub fn decode<D: Message + Name + Default>(bytes: &[u8]) -> Result<D, String> {
-    let message = D::decode(bytes).map_err(|error| format!("malformed {}: {error}", D::NAME))?;
-    let dynamic = DynamicMessage::decode(descriptor::message::<D>(), bytes)
-        .map_err(|error| format!("malformed {}: {error}", D::NAME))?;
+    let message = D::decode(bytes).map_err(|error| malformed(D::NAME, &error))?;
+    refuse_unknown(&descriptor::message::<D>(), bytes)?;
+    Ok(message)
+}
+
+fn refuse_unknown(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<(), String> {
+    let name = descriptor.name();
+    let dynamic = DynamicMessage::decode(descriptor.clone(), bytes).map_err(|error| malformed(name, &error))?;
     match unknown(&dynamic, String::new()) {
-        Some(path) => Err(format!("{}: this server does not know {path}; nothing was changed", D::NAME)),
-        None => Ok(message),
+        Some(path) => Err(format!("{name}: this server does not know {path}; nothing was changed")),
+        None => Ok(()),
     }
+}
+
+fn malformed(name: &str, error: &DecodeError) -> String {
+    format!("malformed {name}: {error}")
 }
 
 /// The path of the first unknown field, e.g. `spec.config field number 77`.

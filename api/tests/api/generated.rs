@@ -1,6 +1,8 @@
 //! `api/generated` holds what the `.proto` files compile to, so that building the gateway needs no compiler for them. After a
 //! change in `api/proto`, write it again: `UPDATE=1 cargo test --workspace --test api generated::`.
 
+mod services;
+
 use std::{
     collections::{BTreeMap, HashSet},
     env,
@@ -70,20 +72,15 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     for block in ["HTTP.llm", "HTTP.mcp", "type.llm", "type.mcp", "Upstream.type.container"] {
         messages.boxed(format!(".octelium.api.main.core.v1.Service.Spec.Config.{block}"));
     }
-    tonic_prost_build::configure()
-        .build_client(false)
-        .build_transport(false)
-        .generate_default_stubs(true)
-        .btree_map(".")
-        .codec_path("crate::strict::StrictCodec")
+    messages
+        .service_generator(Box::new(services::Servers))
+        .btree_map(["."])
         .out_dir(out)
         .include_file("pb.rs")
-        .compile_fds_with_config(descriptors.clone(), messages)?;
+        .compile_fds(descriptors.clone())?;
 
-    // Clients over the same messages: lenient, since a newer server may answer with more than they know.
-    tonic_prost_build::configure()
-        .build_server(false)
-        .build_transport(false)
+    prost_build::Config::new()
+        .service_generator(Box::new(services::Clients))
         .out_dir(&clients)
         .extern_path(".octelium", "crate::pb::octelium")
         .include_file("clients.rs")

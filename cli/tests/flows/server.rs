@@ -314,10 +314,10 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, cluster: Arc<Cluste
 
 fn router(cluster: Arc<Cluster>) -> Router {
     tonic::transport::Server::builder()
-        .add_service(CoreServer::from_arc(cluster.clone()))
-        .add_service(AuthServer::from_arc(cluster.clone()))
-        .add_service(UserServer::from_arc(cluster.clone()))
-        .add_service(ControlServiceServer::from_arc(cluster))
+        .add_service(CoreServer::new(cluster.clone()))
+        .add_service(AuthServer::new(cluster.clone()))
+        .add_service(UserServer::new(cluster.clone()))
+        .add_service(ControlServiceServer::new(cluster))
 }
 
 impl Inner {

@@ -6,7 +6,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use bytes::{Buf, BufMut};
 use hyper_util::rt::TokioIo;
 use octelium_api::{
     auth::{
@@ -23,6 +22,7 @@ use octelium_api::{
     control::{ApplyRequest, ApplyResponse},
     core::{self, Credential, GenerateCredentialTokenRequest, Session, credential_token},
     meta::{GetOptions, ObjectReference},
+    rpc::BytesCodec,
     status::{self, BadRequest},
 };
 use octelium_tokens::TokenKind;
@@ -32,7 +32,6 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tonic::{
     Code, Request, Status,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     metadata::{Ascii, MetadataValue},
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
@@ -146,14 +145,14 @@ impl Api {
         let mut client = tonic::client::Grpc::new(InterceptedService::new(self.channel.clone(), self.shows.clone()));
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let path = ::http::uri::PathAndQuery::from_static(path);
-        client.unary(Request::new(message), path, Bytes).await.map(drop)
+        client.unary(Request::new(message), path, BytesCodec).await.map(drop)
     }
 
     /// Calls any method, of whatever shape, with one empty message. What comes after the answer's head isn't awaited.
     pub async fn knock(&self, path: String) -> Result<(), Status> {
         let mut client = tonic::client::Grpc::new(InterceptedService::new(self.channel.clone(), self.shows.clone()));
         client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        client.server_streaming(Request::new(Vec::new()), path.try_into().unwrap(), Bytes).await.map(drop)
+        client.server_streaming(Request::new(Vec::new()), path.try_into().unwrap(), BytesCodec).await.map(drop)
     }
 
     /// Applies documents that must be fine.
@@ -291,44 +290,4 @@ pub fn violations(status: &Status) -> Vec<(String, String)> {
     assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
     let violations = status::details::<BadRequest>(status).into_iter().flat_map(|bad| bad.field_violations);
     violations.map(|violation| (violation.field, violation.description)).collect()
-}
-
-/// Messages as the bytes that they are.
-#[derive(Clone, Copy, Default)]
-struct Bytes;
-
-impl Codec for Bytes {
-    type Encode = Vec<u8>;
-    type Decode = Vec<u8>;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Bytes {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, item: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&item);
-        Ok(())
-    }
-}
-
-impl Decoder for Bytes {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Vec<u8>>, Status> {
-        let mut bytes = vec![0; buffer.remaining()];
-        buffer.copy_to_slice(&mut bytes);
-        Ok(Some(bytes))
-    }
 }

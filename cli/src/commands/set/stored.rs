@@ -1,13 +1,9 @@
 //! Gets a resource in protobuf form. The generated clients would drop the fields of a newer version.
 
-use bytes::{Buf, BufMut, Bytes};
-use octelium_api::{Kind, meta::GetOptions};
+use bytes::Bytes;
+use octelium_api::{Kind, meta::GetOptions, rpc::BytesCodec};
 use prost::Message;
-use tonic::{
-    Request, Response, Status,
-    client::Grpc,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-};
+use tonic::{Request, Response, Status, client::Grpc};
 
 use crate::session::Authenticated;
 
@@ -20,41 +16,5 @@ pub async fn get(channel: Authenticated, kind: Kind, name: &str) -> Result<Respo
     client.ready().await.map_err(|error| Status::from_error(error.into()))?;
     let options = GetOptions { name: name.to_owned(), ..GetOptions::default() };
     let path = format!("/octelium.api.main.core.v1.MainService/Get{kind}").parse().expect("a kind's name is a word");
-    client.unary(Request::new(options.encode_to_vec()), path, Verbatim).await
-}
-
-struct Verbatim;
-
-impl Codec for Verbatim {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Verbatim {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for Verbatim {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
+    client.unary(Request::new(options.encode_to_vec()), path, BytesCodec).await
 }

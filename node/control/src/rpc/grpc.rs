@@ -49,13 +49,13 @@ const QUESTIONS_BYTES_MAX: usize = 256 * 1024;
 /// See [`crate::Control::grpc`].
 #[derive(Clone)]
 pub struct Grpc {
-    core: CoreServer<CoreApi>,
-    auth: AuthServer<AuthApi>,
-    login: LoginServiceServer<Logins>,
-    user: UserServer<UserApi>,
-    control: ControlServiceServer<ControlApi>,
+    core: CoreServer,
+    auth: AuthServer,
+    login: LoginServiceServer,
+    user: UserServer,
+    control: ControlServiceServer,
     /// For the methods that take changes, whose requests may be larger, except those of teams.
-    changes: ControlServiceServer<ControlApi>,
+    changes: ControlServiceServer,
     inner: Arc<Inner>,
 }
 
@@ -102,12 +102,13 @@ impl Grpc {
     pub(crate) fn new(inner: Arc<Inner>) -> Self {
         Self {
             inner: inner.clone(),
-            core: CoreServer::new(CoreApi(inner.clone())).max_decoding_message_size(CORE_BYTES_MAX),
-            auth: AuthServer::new(AuthApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
-            login: LoginServiceServer::new(Logins(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
-            user: UserServer::new(UserApi(inner.clone())).max_decoding_message_size(AUTH_BYTES_MAX),
-            control: ControlServiceServer::new(ControlApi(inner.clone())).max_decoding_message_size(CONTROL_BYTES_MAX),
-            changes: ControlServiceServer::new(ControlApi(inner)).max_decoding_message_size(APPLY_BYTES_MAX),
+            core: CoreServer::new(Arc::new(CoreApi(inner.clone()))).max_decoding_message_size(CORE_BYTES_MAX),
+            auth: AuthServer::new(Arc::new(AuthApi(inner.clone()))).max_decoding_message_size(AUTH_BYTES_MAX),
+            login: LoginServiceServer::new(Arc::new(Logins(inner.clone()))).max_decoding_message_size(AUTH_BYTES_MAX),
+            user: UserServer::new(Arc::new(UserApi(inner.clone()))).max_decoding_message_size(AUTH_BYTES_MAX),
+            control: ControlServiceServer::new(Arc::new(ControlApi(inner.clone())))
+                .max_decoding_message_size(CONTROL_BYTES_MAX),
+            changes: ControlServiceServer::new(Arc::new(ControlApi(inner))).max_decoding_message_size(APPLY_BYTES_MAX),
         }
     }
 }
