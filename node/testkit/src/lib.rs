@@ -35,6 +35,11 @@ pub use skip::{skip, tool};
 /// Longer than anything here takes, on the slowest machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
+/// The size of a costly test: `full` under `.ci/run full`, and otherwise `gate`.
+pub fn by_tier<T>(gate: T, full: T) -> T {
+    if std::env::var_os("CI_TIER").is_some_and(|tier| tier == "full") { full } else { gate }
+}
+
 /// Asks again and again until there is something; fails the test if there never is.
 pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
@@ -42,10 +47,14 @@ pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> 
         if let Some(found) = probe().await {
             return found;
         }
-        assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
-        // A probe often takes milliseconds of CPU time, which a long wait would take from the other tests.
-        tokio::time::sleep((start.elapsed() / 40).clamp(Duration::from_millis(5), Duration::from_millis(25))).await;
+        pause(what, start).await;
     }
+}
+
+/// A probe often takes milliseconds of CPU time, so a wait that began at `start` probes ever more rarely.
+async fn pause(what: &str, start: Instant) {
+    assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+    tokio::time::sleep((start.elapsed() / 8).clamp(Duration::from_millis(5), Duration::from_millis(250))).await;
 }
 
 /// Fails the test where `future` doesn't end in time.

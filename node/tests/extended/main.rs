@@ -6,6 +6,7 @@
 mod archive;
 mod audio;
 mod bucket;
+mod cache;
 mod console;
 mod docker;
 mod examples;
@@ -20,6 +21,7 @@ mod history {
 mod litellm;
 mod llm {
     mod agents;
+    mod frameworks;
     mod media;
     mod results;
     mod usage;
@@ -28,9 +30,11 @@ mod mcp {
     mod bridge {
         mod people;
     }
+    mod conformance;
     mod federation;
     mod oauth;
 }
+mod mcp_peers;
 #[cfg(feature = "lua")]
 mod memory;
 mod model;
@@ -50,7 +54,14 @@ mod openapi;
 mod operating {
     mod surroundings;
 }
+mod people {
+    mod portal {
+        mod snippets;
+    }
+    mod scim;
+}
 mod published;
+mod sdk;
 mod servers;
 mod task_lifecycle;
 mod telemetry;

@@ -1,9 +1,10 @@
-//! The part of `system/published.rs` that needs a program that only `.ci/run full` installs.
+//! APIs that `import openapi` has published, with FastAPI, schemathesis and the official MCP SDKs. The scripts `mcp` and `schemathesis`
+//! in `.ci/tools` install these, and `node/tests/openapi` has the application and its callers.
 
 use std::collections::BTreeSet;
 
 use crate::{
-    fixtures::published::{FILES, cluster_for, output, program, publish, start_orders},
+    fixtures::published::{FILES, cluster_for, mcp_services, output, program, publish, start_orders},
     support::{shell::shell, tool, upstream::Upstream},
 };
 
@@ -38,5 +39,21 @@ async fn what_schemathesis_takes_for_valid_passes_and_the_rest_is_refused() {
         let matching = requests.filter(|request| request["response"]["code"] == status);
         let operations: BTreeSet<_> = matching.filter_map(|request| request["operation"].as_str()).collect();
         assert_eq!(operations.len(), 10, "{status}: {operations:?}");
+    }
+}
+
+#[tokio::test]
+async fn both_sdks_call_a_fastapi_application_as_listed_tools_and_by_search() {
+    let (Some(current), Some(old)) = (tool("mcp/current/bin/python"), tool("mcp/old/bin/python")) else { return };
+    let (cluster, addresses) = cluster_for(["tools", "search"]).await;
+    let Some(shell) = shell(&cluster).await else { return };
+    let (_application, url) = start_orders(&shell, &current).await;
+    publish(&shell, "orders", shell.path("orders.json"), &url).await;
+    cluster.api.apply(&mcp_services("orders")).await;
+    let token = cluster.api.caller("agent").await;
+    for python in [current, old] {
+        let mut agent = program(&shell, &python);
+        agent.arg(format!("{FILES}/agent.py")).args([&url, &token]);
+        output(agent.args(addresses.map(|address| format!("http://{address}/mcp")))).await;
     }
 }

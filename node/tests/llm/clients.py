@@ -1,4 +1,4 @@
-"""Frameworks and the clouds' clients, with their defaults, on every provider's models. node/tests/system/llm.rs runs this."""
+"""Frameworks and the clouds' clients, with their defaults, on every provider's models. node/tests/extended/llm runs this."""
 
 import asyncio
 import json

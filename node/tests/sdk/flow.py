@@ -1,6 +1,6 @@
 """The official Python SDK, as PyPI has it, against a node: log-ins, resources, errors, a Service, refresh, log-out.
 
-Started by `node/tests/system/sdk.rs`, an administrator's authentication token in ROOT_TOKEN. Prints a line for each step and exits with
+Started by `node/tests/extended/sdk.rs`, an administrator's authentication token in ROOT_TOKEN. Prints a line for each step and exits with
 1 at the first difference.
 
 The SDK speaks to `octelium-api.<domain>`, `<domain>` and the Services' names, all on port 443. With `--address` the event loop below

@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::support::{
     api::Login,
-    browser::ADDRESSES,
+    browser::keep_addresses,
     cluster::Cluster,
     http::full,
     manifest::{only, rule, service},
@@ -83,7 +83,7 @@ async fn grpcurl_finds_methods_by_reflection() {
 #[tokio::test]
 async fn a_page_of_another_origin_calls_with_grpc_web() {
     let Some(chromium) = tool("grpc/bin/chromium") else { return };
-    let _steady = ADDRESSES.read().await;
+    let _steady = keep_addresses().await;
     let Some(library) = tool("grpc/node_modules/grpc-web/index.js") else { return };
     let Some((cluster, login, _server)) = start().await else { return };
     let (report, mut reports) = mpsc::channel(2);

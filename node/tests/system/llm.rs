@@ -1,46 +1,30 @@
-//! Providers' official SDKs, Pydantic AI and Vercel's AI SDK against the AI gateway (`node/tests/llm`).
+//! Providers' official SDKs and Vercel's AI SDK against the AI gateway (`node/tests/llm`).
 //! `.ci/tools/llm` installs them.
 
 mod content {
     mod recorded;
 }
 
-use std::{path::Path, process::Stdio, time::Duration};
+use std::path::Path;
 
 use serde_json::{Value, json};
-use tokio::process::Command;
 
-use crate::support::{
-    batches::Account,
-    cluster::DOMAIN,
-    llm::{Gateway, budget, model, with},
-    manifest::{merge, only, rule},
-    process::client_program,
-    provider::{Provider, Vendor},
-    responses::Accounts,
-    tool,
+use crate::{
+    fixtures::llm::scripts::run_script,
+    support::{
+        batches::Account,
+        cluster::DOMAIN,
+        llm::{Gateway, budget, model, with},
+        manifest::{merge, only, rule},
+        provider::{Provider, Vendor},
+        responses::Accounts,
+        tool,
+    },
 };
-
-/// It only ends a script that hangs. On a busy machine, importing the SDKs and making hundreds of calls takes minutes.
-const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Runs test classes of `sdks.py`. `setup` has each SDK's `url` and `key`.
 async fn run(python: &Path, setup: &Value, classes: &[&str]) {
     run_script(python, &[&["sdks.py"], classes].concat(), &[("SETUP", &setup.to_string())]).await;
-}
-
-async fn run_script(python: &Path, arguments: &[&str], variables: &[(&str, &str)]) {
-    let home = tempfile::tempdir().unwrap();
-    let mut command = Command::new(python);
-    command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/llm")).args(arguments);
-    command
-        .env_clear()
-        .env("HOME", home.path())
-        .envs(variables.iter().copied())
-        .env("AWS_EC2_METADATA_DISABLED", "true");
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(PATIENCE, command.output()).await.expect("the script ends in time").unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[tokio::test]
@@ -113,15 +97,6 @@ async fn sdks_continue_translated_conversations_on_any_node() {
 #[tokio::test]
 async fn anthropics_sdk_before_version_2_works_through_the_gateway() {
     through_the_gateway("llm/old/bin/python", &["AnthropicGateway"]).await;
-}
-
-#[tokio::test]
-async fn frameworks_and_cloud_clients_reach_the_models_of_other_providers() {
-    let Some(python) = tool("llm/current/bin/python") else { return };
-    let Some(_) = tool("llm/vercel/installed") else { return };
-    let Some(control) = client_program("octeliumctl") else { return };
-    let programs = control.parent().unwrap().to_str().unwrap();
-    run_script(&python, &["clients.py"], &[("PROGRAMS", programs), ("PYTHONPATH", "../recorded")]).await;
 }
 
 #[tokio::test]

@@ -8,7 +8,6 @@ mod approvals {
     mod portal;
 }
 mod auth_request;
-mod cache;
 mod console {
     mod chromium;
 }
@@ -22,21 +21,15 @@ mod health;
 mod kubernetes;
 mod llm;
 mod mcp;
-mod mcp_peers;
 mod notifiers;
 mod people {
     #[cfg(feature = "passkeys")]
     mod chromium;
     mod documentation;
-    mod portal {
-        mod snippets;
-    }
-    pub mod scim;
     mod tools;
 }
 mod published;
 mod quickstart_ai;
-mod sdk;
 mod teams {
     mod reports;
 }

@@ -1,75 +1,21 @@
-//! The MCP gateway and the bridge with the official SDKs, reference servers and conformance suite. `.ci/tools/mcp` installs
+//! The MCP gateway and the bridge with the official SDKs and reference servers. `.ci/tools/mcp` installs
 //! them, and their drivers are in `node/tests/mcp`.
 
 mod bridge;
 mod playwright;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
-};
+use std::{fs, path::Path};
 
 use serde_json::json;
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::{Child, Command},
-    time::timeout,
-};
 
 use crate::{
+    fixtures::mcp::sdks::{PATIENCE, Tools, manifest},
     ports::free,
     support::{
         llm::Gateway,
-        mcp::{Client, LEGACY, MODERN, bridge::Bridge},
-        tool,
+        mcp::{Client, LEGACY, MODERN},
     },
 };
-
-/// The SDKs take long to import.
-const PATIENCE: Duration = Duration::from_secs(300);
-const DRIVERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mcp");
-
-/// The directory of the installed programs, and a home for them.
-struct Tools(PathBuf, tempfile::TempDir);
-
-impl Tools {
-    fn find() -> Option<Self> {
-        Some(Self(tool("mcp/installed")?.parent()?.to_owned(), tempfile::tempdir().unwrap()))
-    }
-
-    /// `sdk` is `current` or `old`.
-    fn python(&self, sdk: &str, script: &str) -> Command {
-        let mut command = Command::new(self.0.join(sdk).join("bin/python"));
-        command.arg(Path::new(DRIVERS).join(script)).env_clear().env("HOME", self.1.path());
-        command.current_dir(self.1.path()).stdin(Stdio::null()).kill_on_drop(true);
-        command
-    }
-
-    async fn run(&self, sdk: &str, script: &str, arguments: &[&str]) {
-        let output = timeout(PATIENCE, self.python(sdk, script).args(arguments).output()).await.unwrap().unwrap();
-        println!("{}", String::from_utf8_lossy(&output.stdout));
-        assert!(output.status.success(), "{sdk} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// A server and its URL.
-    async fn serve(&self, sdk: &str, script: &str) -> (Child, String) {
-        let mut child = self.python(sdk, script).stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        (child, timeout(PATIENCE, lines.next_line()).await.unwrap().unwrap().expect("the server starts"))
-    }
-
-    async fn bridge(&self, server: &str, argument: &Path) -> Option<Bridge> {
-        let script = self.0.join(format!("node_modules/@modelcontextprotocol/{server}/dist/index.js"));
-        Bridge::start(&[self.0.join("node/bin/node"), script, argument.to_owned()]).await
-    }
-}
-
-fn manifest(name: &str, urls: &[(&str, &str)]) -> String {
-    let text = fs::read_to_string(Path::new(DRIVERS).join(name)).unwrap();
-    urls.iter().fold(text, |text, (word, url)| text.replace(word, url))
-}
 
 #[tokio::test]
 async fn both_sdks_use_four_servers_through_the_gateway_and_a_killed_one_returns() {
@@ -98,18 +44,4 @@ async fn both_sdks_use_four_servers_through_the_gateway_and_a_killed_one_returns
         tools.run(sdk, "sdk.py", &["bridge", &everything_url]).await;
         tools.run(sdk, "sdk.py", &["gateway", &format!("http://{address}/mcp"), &gateway.ann]).await;
     }
-}
-
-#[tokio::test]
-async fn m6_each_scenario_of_the_conformance_suite_that_passes_directly_passes_through_the_gateway() {
-    let Some(tools) = Tools::find() else { return };
-    let ((_server, url), alone, federated) = (tools.serve("current", "server.py").await, free(), free());
-    let listen = format!("http://{alone}?service=alone.default,http://{federated}?service=federated.default");
-    let gateway = Gateway::with(&["--listen", &listen], &[]).await;
-    gateway.api.apply_text(&manifest("conformance.yaml", &[("NEW_URL", &url)])).await;
-    let [alone, federated] = [alone, federated].map(|address| format!("http://{address}/mcp"));
-    let run = async |version| {
-        tools.run("current", "conformance.py", &[tools.0.to_str().unwrap(), version, &url, &alone, &federated]).await;
-    };
-    tokio::join!(run(MODERN), run(LEGACY));
 }

@@ -1,46 +1,20 @@
-//! APIs that `import openapi` has published, with FastAPI, schemathesis, the official MCP SDKs and GitHub's description. The scripts
-//! `mcp`, `schemathesis` and `openapi` in `.ci/tools` install these, and `node/tests/openapi` has the application and its callers.
+//! GitHub's description, published with `import openapi`. `.ci/tools/openapi` installs it.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use crate::{
-    fixtures::published::{FILES, cluster_for, output, program, publish, start_orders},
+    fixtures::published::{mcp_services, output, publish},
     support::{
         cluster::Cluster,
         http::{Call, get, post},
-        llm::with,
         mcp::{self, Client, MODERN},
         shell::shell,
         tool,
         upstream::Upstream,
     },
 };
-
-/// The Services `tools` and `search`, which both have the operations of `service`.
-fn mcp_services(service: &str) -> [Value; 2] {
-    [("tools", false), ("search", true)].map(|(name, is_searched)| {
-        let tools = mcp::service(&[], json!({ "servers": [{ "service": service }], "enableToolSearch": is_searched }));
-        with(tools, json!({ "metadata": { "name": name }, "spec": { "dynamicConfig": null } }))
-    })
-}
-
-#[tokio::test]
-async fn both_sdks_call_a_fastapi_application_as_listed_tools_and_by_search() {
-    let (Some(current), Some(old)) = (tool("mcp/current/bin/python"), tool("mcp/old/bin/python")) else { return };
-    let (cluster, addresses) = cluster_for(["tools", "search"]).await;
-    let Some(shell) = shell(&cluster).await else { return };
-    let (_application, url) = start_orders(&shell, &current).await;
-    publish(&shell, "orders", shell.path("orders.json"), &url).await;
-    cluster.api.apply(&mcp_services("orders")).await;
-    let token = cluster.api.caller("agent").await;
-    for python in [current, old] {
-        let mut agent = program(&shell, &python);
-        agent.arg(format!("{FILES}/agent.py")).args([&url, &token]);
-        output(agent.args(addresses.map(|address| format!("http://{address}/mcp")))).await;
-    }
-}
 
 #[tokio::test]
 async fn the_description_of_github_checks_requests_and_gives_tools() {

@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{cluster::Cluster, http::full, manifest::service, soon, tool, until};
+use crate::support::{by_tier, cluster::Cluster, http::full, manifest::service, soon, tool, until};
 
 /// Ten thousand calls take a while on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -199,7 +199,7 @@ async fn no_request_is_lost_when_nginx_goes_away_after_a_hundred() {
     let none = json!({ "failures": {} });
     assert_eq!(servers.compare("posts", BOTH, "nginx-h2").await, none);
     assert_eq!(servers.compare("calls", &["h2"], "nginx-grpc").await, none);
-    assert_eq!(servers.through("more-calls", "h2", "nginx-grpc").await, none);
+    assert_eq!(servers.through(by_tier("calls", "more-calls"), "h2", "nginx-grpc").await, none);
 
     let nginx = format!("grpc://{}", servers.server("nginx-grpc"));
     let upstream = json!({ "url": null, "loadbalance": { "endpoints": [{ "url": nginx }] } });

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::{
     fixtures::containers::eventually,
     kubernetes::server::Server,
-    support::{api::by_name, manifest},
+    support::{api::by_name, by_tier, manifest},
 };
 use gateway::{Gateway, kubernetes_secret, object, secret};
 
@@ -291,13 +291,15 @@ async fn releases_in_one_namespace_heed_their_class_and_do_not_fight() {
 }
 
 #[tokio::test]
-async fn five_hundred_objects_take_few_commands_and_a_new_leader_writes_nothing() {
+async fn many_objects_take_few_commands_and_a_new_leader_writes_nothing() {
     let Some(gateway) = Gateway::shared().await else { return };
     let index = async |gateway: &Gateway| {
         gateway.api.control().wait_for_index(WaitForIndexRequest::default()).await.unwrap().into_inner().index
     };
     let before = index(&gateway).await;
-    let mut services: Vec<_> = (0..500).map(|n| gateway.service(&format!("shop-{n}"), json!({}))).collect();
+    let count = by_tier(50, 500);
+    let last = format!("shop-{}", count - 1);
+    let mut services: Vec<_> = (0..count).map(|n| gateway.service(&format!("shop-{n}"), json!({}))).collect();
     services.push(gateway.service("shop-250.missing", json!({})));
     let list = json!({ "apiVersion": "v1", "kind": "List", "items": services }).to_string();
     let gateway = gateway
@@ -308,8 +310,8 @@ async fn five_hundred_objects_take_few_commands_and_a_new_leader_writes_nothing(
         })
         .await;
     eventually("all are ready", async || {
-        let is_written = gateway.status_writes() > 500;
-        (is_written && gateway.release.kubectl(&["get", "oservice"]).await.matches("Applied").count() == 500)
+        let is_written = gateway.status_writes() > count;
+        (is_written && gateway.release.kubectl(&["get", "oservice"]).await.matches("Applied").count() == count)
             .then_some(())
     })
     .await;
@@ -317,13 +319,13 @@ async fn five_hundred_objects_take_few_commands_and_a_new_leader_writes_nothing(
     gateway.reports("service/shop-250.missing", "MissingReference", "").await;
     assert!(index(&gateway).await - before < 10);
 
-    let stored = gateway.api.core().get_service(by_name("shop-499")).await.unwrap().into_inner();
+    let stored = gateway.api.core().get_service(by_name(&last)).await.unwrap().into_inner();
     let gateway = gateway.restart(async |release| release.delete("oservice", "shop-7").await).await;
-    eventually("its last status", async || (gateway.status_writes() > 501).then_some(())).await;
+    eventually("its last status", async || (gateway.status_writes() > count + 1).then_some(())).await;
     gateway.pass("marker").await;
-    assert_eq!((gateway.call("shop-7").await, gateway.call("shop-499").await), (404, 200));
-    assert_eq!(gateway.api.core().get_service(by_name("shop-499")).await.unwrap().into_inner(), stored);
-    assert_eq!(gateway.status_writes(), 502, "one more for the object that is gone");
+    assert_eq!((gateway.call("shop-7").await, gateway.call(&last).await), (404, 200));
+    assert_eq!(gateway.api.core().get_service(by_name(&last)).await.unwrap().into_inner(), stored);
+    assert_eq!(gateway.status_writes(), count + 2, "one more for the object that is gone");
 
     // Log-ins cost no call.
     let is_other =

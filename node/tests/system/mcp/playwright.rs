@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::time::{Instant, interval};
 
 use crate::support::{
-    browser::ADDRESSES,
+    browser::keep_addresses,
     llm::Gateway,
     mcp::{Client, LEGACY, MODERN, bridge::Bridge, config, service, text},
     tool,
@@ -34,7 +34,7 @@ async fn visit(client: &Client, site: &Upstream, path: &str) -> String {
 async fn bobs_browser_never_sends_anns_cookie() {
     let Some(server) = tool("browser/tests/node_modules/@playwright/mcp/cli.js") else { return };
     let Some(node) = tool("browser/node/bin/node") else { return };
-    let _steady = ADDRESSES.read().await;
+    let _steady = keep_addresses().await;
     let (path, directory) = (env::var_os("PATH").unwrap(), tempfile::tempdir().unwrap());
     let chromium = env::split_paths(&path).map(|folder| folder.join("chromium")).find(|file| file.exists()).unwrap();
     let options =

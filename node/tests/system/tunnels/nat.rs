@@ -10,7 +10,7 @@ use tokio::process::Command;
 use crate::{
     fixtures::tunnels::{of_clients, program::Machine},
     support::{
-        browser::ADDRESSES,
+        browser::change_addresses,
         cluster::DOMAIN,
         http::{Connection, get},
         process::Process,
@@ -106,7 +106,7 @@ impl Drop for Network {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn example_02_is_served_from_behind_nat() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let _alone = ADDRESSES.write().await;
+    let _alone = change_addresses().await;
     let Some(network) = tool("network").and_then(|_| Network::new()) else { return };
     let directory = tempfile::tempdir().unwrap();
     let page = "from behind NAT\n".repeat(60_000);

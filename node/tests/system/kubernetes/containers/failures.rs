@@ -1,7 +1,7 @@
 //! What keeps a managed container from running, and how its Service says so.
 
 use super::*;
-use crate::support::{manifest::text, shell::shell};
+use crate::support::{by_tier, manifest::text, shell::shell};
 
 #[tokio::test]
 async fn apply_waits_for_containers_and_shows_why_they_fail() {
@@ -81,15 +81,18 @@ async fn a_missing_verb_is_named_and_work_goes_on_once_it_is_granted() {
 }
 
 #[tokio::test]
-async fn traffic_goes_on_without_the_api_server_and_500_changes_follow_when_it_is_back() {
+async fn traffic_goes_on_without_the_api_server_and_many_changes_follow_when_it_is_back() {
     let Some(server) = Server::own().await else { return };
     let stage = Stage::of(server.install(values()).await).await;
     let upstream = saying("served").await;
     stage.serve(&upstream).await;
     server.stop().await;
-    let many: Vec<_> = (0..500).map(|number| managed(&format!("api-{number}"), web())).collect();
+    let changes = by_tier(25, 500);
+    let names: Vec<_> = (0..changes).map(|number| format!("api-{number:03}")).collect();
+    let last = &names[changes - 1];
+    let many: Vec<_> = names.iter().map(|name| managed(name, web())).collect();
     stage.cluster.api.apply(&many).await;
-    stage.shows("api-499", "Unreachable: the Kubernetes API doesn't answer").await;
+    stage.shows(last, "Unreachable: the Kubernetes API doesn't answer").await;
     assert_eq!(stage.summary("api").await, "1/1 ready");
     assert_eq!(stage.cluster.call(&get("api", "/")).await.text(), "served");
 
@@ -99,15 +102,15 @@ async fn traffic_goes_on_without_the_api_server_and_500_changes_follow_when_it_i
         stage.release.kubectl(&["get", "deployments", "--no-headers", "-l", labels]).await.lines().count()
     };
     // In the order of their names, so that each wait covers only a few of them.
-    for number in [0, 150, 200, 250, 300, 350, 400, 450, 99] {
-        let labels = format!("octelium.com/svc=api-{number}");
+    for name in names.iter().step_by(50).chain([last]) {
+        let labels = format!("octelium.com/svc={name}");
         eventually(&labels, async || (count(&labels).await == 1).then_some(())).await;
     }
-    eventually("all Deployments", async || (count("").await == 501).then_some(())).await;
-    stage.shows("api-499", "0/1 ready$").await;
+    eventually("all Deployments", async || (count("").await == changes + 1).then_some(())).await;
+    stage.shows(last, "0/1 ready$").await;
     let calls = stage.release.calls();
     let writes = calls.iter().filter(|call| call.starts_with("patch")).count();
     println!("{writes} writes of {} calls", calls.len());
-    assert!(writes < 5 * 501, "{writes} writes for four objects each");
+    assert!(writes < 5 * (changes + 1), "{writes} writes for four objects each");
     assert_eq!(calls.iter().find(|call| call.starts_with("delete")), None);
 }

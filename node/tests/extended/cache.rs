@@ -17,7 +17,8 @@ const SUITE_WITHIN: Duration = Duration::from_secs(200);
 async fn the_public_suite_passes_but_for_the_listed_exceptions() {
     let Some(package) = tool("cache/node_modules/http-cache-tests") else { return };
     let mut node = Command::new("node");
-    node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/cache/suite.mjs")).arg(package.canonicalize().unwrap());
+    node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/extended/cache/suite.mjs"))
+        .arg(package.canonicalize().unwrap());
     let mut suite = node.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(suite.stdout.take().unwrap()).lines();
     let port = soon("the origin's port", lines.next_line()).await.unwrap().unwrap();

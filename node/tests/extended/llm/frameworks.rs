@@ -1,0 +1,15 @@
+//! Frameworks and the clouds' clients on every provider's models. `.ci/tools/llm` installs them.
+
+use crate::{
+    fixtures::llm::scripts::run_script,
+    support::{process::client_program, tool},
+};
+
+#[tokio::test]
+async fn frameworks_and_cloud_clients_reach_the_models_of_other_providers() {
+    let Some(python) = tool("llm/current/bin/python") else { return };
+    let Some(_) = tool("llm/vercel/installed") else { return };
+    let Some(control) = client_program("octeliumctl") else { return };
+    let programs = control.parent().unwrap().to_str().unwrap();
+    run_script(&python, &["clients.py"], &[("PROGRAMS", programs), ("PYTHONPATH", "../recorded")]).await;
+}
