@@ -8,7 +8,6 @@ pub mod budget;
 pub mod compose;
 pub mod config;
 pub mod container;
-pub mod descriptor;
 pub mod diff;
 pub mod duration;
 #[cfg(feature = "explain")]
@@ -33,17 +32,13 @@ pub mod network;
 pub mod notifier;
 pub mod openapi;
 pub mod origin;
-#[allow(clippy::allow_attributes_without_reason, reason = "generated code")]
-pub mod pb;
 pub mod portable;
 pub mod redacted;
 pub mod reference;
 pub mod review;
 pub mod revision;
 pub mod route;
-pub mod rpc;
 pub mod status;
-pub mod strict;
 pub mod subrequests;
 pub mod suggest;
 pub mod task;
@@ -54,6 +49,9 @@ pub mod validate;
 pub mod why;
 
 pub use kind::{Kind, Object};
+#[cfg(feature = "client")]
+pub use octelium_wire::clients;
+pub use octelium_wire::{descriptor, pb, rpc, strict};
 pub use pb::octelium::{
     api::main::{auth::v1 as auth, core::v1 as core, meta::v1 as meta, user::v1 as user},
     control::v1 as control,
@@ -62,16 +60,3 @@ pub use reference::Reference;
 
 /// What every resource says in `apiVersion`.
 pub const API_VERSION: &str = "core/v1";
-
-/// Clients of the control API.
-#[cfg(feature = "client")]
-pub mod clients {
-    #![allow(
-        missing_docs,
-        clippy::all,
-        clippy::unwrap_used,
-        clippy::allow_attributes_without_reason,
-        reason = "generated code"
-    )]
-    include!("../generated/clients/clients.rs");
-}

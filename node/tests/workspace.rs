@@ -19,10 +19,10 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 34] = [
+const ROOMS: [(&str, &[&str]); 35] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
-    ("api", &["catalog"]),
+    ("api", &["catalog", "wire"]),
     ("api/catalog", &[]),
     ("api/files", &["api"]),
     ("api/guard", &["llm"]),
@@ -35,6 +35,7 @@ const ROOMS: [(&str, &[&str]); 34] = [
     ("api/routes", &["api"]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &["platform"]),
+    ("api/wire", &[]),
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them. The guards alone are also measured by themselves.
     ("chaos-tests/bench", &["api", "consensus", "guard"]),

@@ -1,5 +1,6 @@
 //! The resource model from outside: manifests, validation, generated code and compatibility. One binary, so that it is linked once.
 
+mod descriptor;
 mod examples;
 mod fields;
 mod generated;

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use octelium_api::{
     Kind,
     control::{GetRevisionRequest, ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange},
-    revision::verb,
+    revision::{difference, manifests, verb},
 };
 use prost_types::Timestamp;
 use serde_json::{Value, json};
@@ -189,7 +189,7 @@ pub fn changes(revision: &Revision, would: &str, coloured: bool) -> String {
     let mut text = String::new();
     for change in &revision.changes {
         text.push_str(&plain(&format!("{} {} {would}{}\n", change.kind, change.name, change.what())));
-        text.push_str(&diff::text(&change.difference(), "  ", coloured));
+        text.push_str(&diff::text(&difference(change), "  ", coloured));
     }
     if revision.total() > revision.changes.len() {
         text.push_str(&plain(&format!("(in all: {}; not every name was kept)\n", revision.summary())));
@@ -203,7 +203,7 @@ pub fn changes(revision: &Revision, would: &str, coloured: bool) -> String {
 /// A revision for programs.
 pub fn document(revision: &Revision) -> Value {
     let change = |change: &RevisionChange| {
-        let (before, after) = change.manifests();
+        let (before, after) = manifests(change);
         without_empty(json!({
             "kind": change.kind, "name": change.name, "operation": verb(change.operation()),
             "note": change.note, "obstacle": change.obstacle,

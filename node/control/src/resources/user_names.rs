@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use octelium_api::{Kind, Object, control::result::Operation, core::User};
+use octelium_api::{Kind, Object, control::result::Operation, core::User, revision::manifests};
 use tonic::Code;
 
 use crate::{
@@ -64,7 +64,7 @@ fn deleted_with(store: &Store, address: &str) -> BTreeSet<String> {
     revisions
         .flat_map(|revision| revision.changes)
         .filter(|change| change.kind == Kind::User.name() && change.operation() == Operation::Deleted)
-        .filter(|change| matches!(change.manifests().0, Some(Object::User(User { spec: Some(spec), .. })) if spec.email == address))
+        .filter(|change| matches!(manifests(change).0, Some(Object::User(User { spec: Some(spec), .. })) if spec.email == address))
         .map(|change| change.name)
         .collect()
 }

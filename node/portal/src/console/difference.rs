@@ -1,7 +1,7 @@
 //! How a change alters a manifest, line by line.
 
 use askama::Template;
-use octelium_api::{control::RevisionChange, diff::Tag};
+use octelium_api::{control::RevisionChange, diff::Tag, revision::difference};
 
 use super::text::{self, Room};
 
@@ -29,7 +29,7 @@ impl Difference {
     /// The title may be empty.
     pub fn of(title: &str, change: &RevisionChange, lines_max: usize, room: &mut Room) -> Self {
         let mut shown = Self { title: text::cut(title, 300), lines: Vec::new(), is_cut: false };
-        for line in change.difference().into_iter().skip_while(|line| line.tag == Tag::Hunk) {
+        for line in difference(change).into_iter().skip_while(|line| line.tag == Tag::Hunk) {
             let (class, whole) = match line.tag {
                 Tag::Hunk => ("hunk", "⋯".to_owned()),
                 Tag::Added => ("added", format!("+ {}", line.text)),

@@ -8,6 +8,7 @@ use octelium_api::{
         result::Operation,
         revision::{Count, Source},
     },
+    revision::manifests,
 };
 
 use super::{Subject, rings::ROUTES_AUTHOR};
@@ -43,10 +44,10 @@ fn are_routine(revision: &Revision, count: &Count) -> bool {
 
 /// Such a User may be a new administrator.
 fn has_own_policies(change: &RevisionChange) -> bool {
-    change.manifests().1.is_some_and(|user| !user.attached_policies().is_empty() || !user.inline_policies().is_empty())
+    manifests(change).1.is_some_and(|user| !user.attached_policies().is_empty() || !user.inline_policies().is_empty())
 }
 
 fn goes_with_key(change: &RevisionChange) -> bool {
-    let (before, after) = change.manifests();
+    let (before, after) = manifests(change);
     matches!(before.xor(after), Some(Object::Budget(budget)) if budget.spec.as_ref().is_some_and(|spec| spec.auto_delete))
 }

@@ -6,6 +6,7 @@ use octelium_api::{
     Kind,
     control::{ListRevisionsRequest, ListRevisionsResponse, Revision, RevisionChange, result::Operation},
     name,
+    revision::manifests,
     team::{self, Role},
 };
 use octelium_consensus::{SealingKey, State};
@@ -95,7 +96,7 @@ impl Selection {
         }
         let Some(kind) = self.limited.iter().find(|kind| kind.name() == change.kind) else { return true };
         let may = |action| self.rights.allows_by(CORE, &Verb::List.method(*kind), action);
-        match change.manifests() {
+        match manifests(change) {
             (None, None) => may(Action::named(Verb::List, *kind, &change.name)),
             (before, after) => before.iter().chain(&after).all(|manifest| may(Action::reading(Verb::List, manifest))),
         }
@@ -159,7 +160,7 @@ fn is_of_team(change: &RevisionChange, name: &str) -> bool {
     let Ok(kind) = change.kind.parse::<Kind>() else {
         return user_and_service(change).any(|it| name::suffix(it) == Some(name));
     };
-    let (before, after) = change.manifests();
+    let (before, after) = manifests(change);
     let by_name =
         if kind == Kind::Namespace { Some(&*change.name) } else { team::namespace_by_name(kind, &change.name) };
     let by_manifest = before.iter().chain(&after).flat_map(|it| [team::namespace_of(it), team::limited_by(it)]);

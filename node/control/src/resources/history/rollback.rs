@@ -6,6 +6,7 @@ use octelium_api::{
     Kind, Object,
     control::{Revision, RevisionChange, RollbackRequest, RollbackResponse, result::Operation},
     portable,
+    revision::manifests,
 };
 use octelium_consensus::State;
 use tonic::Code;
@@ -106,7 +107,7 @@ fn check_rights(state: &State, changes: &[RevisionChange], rights: &Rights) -> R
             let message = format!("this rollback needs the right to call {needed} for {kind} `{}`", change.name);
             Err(Rejection::new(Code::PermissionDenied, message))
         };
-        let (before, after) = change.manifests();
+        let (before, after) = manifests(change);
         if let Some(undo) = Action::changing(after.as_ref(), before.as_ref()) {
             let method = undo.verb.method(kind);
             if !rights.allows_by(CONTROL, "Apply", undo) && !rights.allows_by(CORE, &method, undo) {
@@ -131,7 +132,7 @@ fn is_lock(change: &RevisionChange) -> bool {
 fn prepare(store: &Store, changes: Vec<RevisionChange>, linter: Option<&dyn Linter>) -> Result<Vec<Undo>, Rejection> {
     let (mut undos, mut refused, now) = (Vec::new(), Vec::new(), store.now().system_time());
     for change in changes {
-        let (before, after) = change.manifests();
+        let (before, after) = manifests(&change);
         let is_read = (before.is_none(), after.is_none()) == (change.before.is_empty(), change.after.is_empty());
         match change.kind.parse::<Kind>() {
             Ok(kind) if is_read && change.obstacle.is_empty() => {

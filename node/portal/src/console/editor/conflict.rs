@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use octelium_api::{
     Object,
     control::{ListRevisionsRequest, Revision},
+    revision::manifests,
 };
 use tonic::Code;
 
@@ -100,7 +101,7 @@ impl Conflict {
 /// Whether this revision left the resource at that version.
 fn has_made(revision: &Revision, uid: &str, version: &str) -> bool {
     revision.changes.iter().any(|change| {
-        let Some(mut after) = change.manifests().1 else { return change.resource_version == version };
+        let Some(mut after) = manifests(change).1 else { return change.resource_version == version };
         let metadata = after.metadata_mut();
         (metadata.uid, metadata.resource_version) = (uid.to_owned(), change.resource_version.clone());
         apply::version(&after) == version

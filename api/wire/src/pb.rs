@@ -1,4 +1,4 @@
 //! The generated messages and servers, under the names of their packages.
 #![allow(missing_docs, clippy::all, clippy::unwrap_used, reason = "generated code")]
 
-include!("../generated/pb.rs");
+include!("../../generated/pb.rs");
