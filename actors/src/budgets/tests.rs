@@ -165,10 +165,20 @@ async fn all_budgets_are_asked_in_one_entry_and_a_waiting_request_holds_none() {
     let (service_uid, unix_nanos) = (&"ai".into(), nanos(LATE));
     let claim = Claim { service_uid, service_name: "ai", revision: 1, key: "k", unix_nanos, least: 100, most: 100 };
     let (claims, budgets) = ([(&team, claim), (&own, claim)], &node.views.budgets);
+
+    // The next report replaces the receipt. Unlike the test's own future, a task is polled before that.
+    let mut states = node.replica.watch();
+    let mut watching = tokio::task::JoinSet::new();
+    watching.spawn(async move {
+        let holder = |accounts: &Accounts| {
+            accounts.iter().flat_map(|(_, it)| &it.shares).find(|share| share.held >= 100).map(|share| share.sender)
+        };
+        let state = states.wait_for(|state| holder(state.budgets()).is_some()).await.unwrap();
+        let receipt = state.budgets().receipt(holder(state.budgets()).unwrap()).unwrap();
+        receipt.answers.iter().map(|answer| answer.granted).sum::<u64>()
+    });
     let first = budgets.reserve_all(&claims, MINUTE, Owner::default()).await.unwrap();
-    let state = node.replica.state();
-    let sender = state.budgets().iter().find_map(|(_, account)| account.shares.first()).unwrap().sender;
-    assert_eq!(state.budgets().receipt(sender).unwrap().answers.iter().map(|answer| answer.granted).sum::<u64>(), 200);
+    assert_eq!(watching.join_all().await, [200]);
 
     let colleague = async {
         budgets.reserve(&team, &claim, MINUTE, Owner::default()).await.unwrap().settle(100);
