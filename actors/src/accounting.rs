@@ -24,6 +24,7 @@ use futures_util::{
 };
 use octelium_consensus::{
     Accounting, Error, Outcome, Replica, boot_time_ns, drained_key,
+    spawn::boxed,
     state::budgets::{Accounts, BudgetRequest},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -91,7 +92,7 @@ impl Actor for AccountingActor {
         let (high, low) = Uuid::new_v4().as_u64_pair();
         // Before any request, since it forgets the calls so far.
         let holder = Holder::new(&args.budgets, high ^ low, args.replica.node_id());
-        tasks.spawn(async move {
+        tasks.spawn(boxed(async move {
             let Args { replica, budgets, quorum, .. } = &args;
             let loops = Box::pin(async {
                 tokio::join!(
@@ -104,7 +105,7 @@ impl Actor for AccountingActor {
             });
             AssertUnwindSafe(loops).catch_unwind().await.ok();
             myself.stop(Some("a task panicked".to_owned()));
-        });
+        }));
         Ok(tasks)
     }
 }

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use octelium_consensus::spawn::spawn_blocking;
 pub use octelium_plugins::cache::{Store, may_cache};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -51,7 +52,7 @@ impl Actor for CacheActor {
                 }
                 let (store, routes) = (args.store.clone(), args.routes.load_full());
                 let sweep = move || store.sweep(routes.all().filter_map(|route| route.cache.as_ref()), routes.index);
-                tokio::task::spawn_blocking(sweep).await?;
+                spawn_blocking(sweep).await?;
             }
             #[cfg(debug_assertions)]
             Msg::Panic => panic!("injected by a test"),

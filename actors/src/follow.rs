@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use octelium_consensus::spawn::boxed;
 use ractor::{ActorRef, RpcReplyPort, rpc::CallResult};
 
 use crate::StateFeed;
@@ -17,7 +18,7 @@ pub(crate) fn start<M: ractor::Message>(
 ) {
     feed.mark_changed(); // what was published between start and here must not be missed
     #[allow(clippy::disallowed_methods, reason = "ends with its actor, which is supervised")]
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         while feed.changed().await.is_ok() {
             feed.borrow_and_update();
             match actor.call(&message, Some(Duration::from_millis(FOLLOW_TIMEOUT_MS))).await {
@@ -26,5 +27,5 @@ pub(crate) fn start<M: ractor::Message>(
                 _ => return, // the actor ended; its successor follows on its own
             }
         }
-    });
+    }));
 }

@@ -19,6 +19,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use octelium_api::{control::SetLockRequest, meta::ObjectReference};
+use octelium_consensus::spawn::boxed;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -188,7 +189,7 @@ impl Cluster {
             for _ in 0..at_once {
                 // A connection each, as many callers have.
                 let (api, next) = (self.world.api(node).await?, next.clone());
-                tasks.spawn(async move {
+                tasks.spawn(boxed(async move {
                     let mut took = Vec::new();
                     loop {
                         let number = next.fetch_add(1, Ordering::Relaxed);
@@ -199,7 +200,7 @@ impl Cluster {
                         api.apply(&format!("kind: Group\nmetadata: {{name: g-{number}}}\nspec: {{}}\n")).await?;
                         took.push(began.elapsed());
                     }
-                });
+                }));
             }
             let mut took = Vec::new();
             while let Some(done) = tasks.join_next().await {
@@ -263,14 +264,14 @@ impl Cluster {
             let address = (self.nodes.network.address(node), HTTP).into();
             let (mut caller, answers) =
                 (Caller::new(address, &format!("open.{DOMAIN}"), None, PATIENT), answers.clone());
-            load.spawn(async move {
+            load.spawn(boxed(async move {
                 loop {
                     if caller.ask().await.is_ok() {
                         answers.fetch_add(1, Ordering::Relaxed);
                     }
                     tokio::task::yield_now().await;
                 }
-            });
+            }));
         }
         let (mut took, began) = (Vec::new(), Instant::now());
         let mut random = Random::new(1);

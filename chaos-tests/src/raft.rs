@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_consensus::simulation::InjectedBug;
+use octelium_consensus::{simulation::InjectedBug, spawn::boxed};
 use parking_lot::Mutex;
 use tokio::{
     task::JoinHandle,
@@ -250,7 +250,7 @@ fn run_on(seed: u64, seconds: u64, bug: Option<InjectedBug>, is_spread: bool) ->
 /// Starts a task of the simulation itself, outside of all machines. It ends with the run, if not before.
 fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     #[allow(clippy::disallowed_methods, reason = "the runtime is dropped at the end of the run, and all tasks with it")]
-    tokio::spawn(task)
+    tokio::spawn(boxed(task))
 }
 
 fn begin_looking(world: &Shared) -> JoinHandle<()> {

@@ -15,6 +15,7 @@ pub mod seal;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod simulation;
+pub mod spawn;
 pub mod state;
 pub mod transport;
 

@@ -8,7 +8,10 @@ use std::{future::Future, io, sync::LazyLock};
 use tokio::task::JoinHandle;
 
 #[cfg(feature = "simulation")]
-use crate::simulation::Machine;
+use crate::{
+    simulation::Machine,
+    spawn::{boxed, spawn_blocking},
+};
 
 /// Whether this is a task of a simulated machine.
 pub fn is_simulated() -> bool {
@@ -25,7 +28,7 @@ pub fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<
         return machine.spawn(future);
     }
     #[allow(clippy::disallowed_methods, reason = "this is where the tasks of this room are started")]
-    tokio::spawn(future)
+    tokio::spawn(boxed(future))
 }
 
 /// Does what waits for the disk or computes for long, where it holds up nobody.
@@ -36,7 +39,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     if is_simulated() {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+    spawn_blocking(work).await.map_err(io::Error::other)
 }
 
 /// Nanoseconds since this machine started, its sleep included: a clock that nobody sets and that only goes forward.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::{
     group::{Member, STATUS_WITHIN},
     replica::Replica,
+    spawn::spawn_blocking,
     transport::{LinkError, Method},
 };
 
@@ -279,6 +280,6 @@ impl Replica {
             let Limited { names, request, uids } = Limited::decode(limited).map_err(|_| Unanswered::Failed)?;
             handler(Request { teams: Some(Teams { names, uids }), ..Request::decode(&request)? })
         };
-        tokio::task::spawn_blocking(answering).await.unwrap_or(Err(Unanswered::Failed))
+        spawn_blocking(answering).await.unwrap_or(Err(Unanswered::Failed))
     }
 }

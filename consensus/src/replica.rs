@@ -192,7 +192,12 @@ impl Replica {
         Self::create_on(options, Disk::default()).await
     }
 
-    async fn create_on(options: Options, disk: Disk) -> Result<Self, Error> {
+    /// An `async fn` is compiled in each crate that awaits it, and this one brings all of Raft along. Boxed, it is compiled here.
+    fn create_on(options: Options, disk: Disk) -> impl Future<Output = Result<Self, Error>> {
+        crate::spawn::boxed(Self::start_raft(options, disk))
+    }
+
+    async fn start_raft(options: Options, disk: Disk) -> Result<Self, Error> {
         let (path, segment_bytes, for_disk) = (options.directory.clone(), options.segment_bytes, disk.clone());
         let is_joining = options.start == Start::Join;
         let Opened { directory, log, snapshots, loaded } =

@@ -234,16 +234,16 @@ pub(crate) fn is_injected(bug: InjectedBug) -> bool {
 }
 
 /// A task that runs while its machine does.
-struct Task<F> {
+struct Task<T> {
     machine: Machine,
     number: u64,
-    future: Pin<Box<F>>,
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
 }
 
-impl<F: Future> Future for Task<F> {
-    type Output = F::Output;
+impl<T> Future for Task<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         {
             let mut status = self.machine.0.status.lock();
             if status.is_off {

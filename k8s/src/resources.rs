@@ -24,13 +24,13 @@ use std::{
 
 use futures_util::future::{join_all, select_all};
 use octelium_api::{Kind, Object, backoff::Backoff, kubernetes, team};
-use octelium_consensus::{State, state::Change};
+use octelium_consensus::{State, spawn::spawn_blocking, state::Change};
 use octelium_control::{Control, owned::TeamNamespace};
 use reconciler::Reconciler;
 use source::Source;
 use tokio::{
     sync::watch,
-    task::{JoinError, spawn_blocking},
+    task::JoinError,
     time::{Instant, sleep_until, timeout_at},
 };
 use tracing::{Instrument, info_span};

@@ -23,7 +23,7 @@ use std::{
 
 use futures_util::FutureExt;
 use octelium_api::backoff::Backoff;
-use octelium_consensus::State;
+use octelium_consensus::{State, spawn::spawn_blocking};
 use octelium_control::{
     Control,
     owned::routes::{self, Set},
@@ -31,7 +31,7 @@ use octelium_control::{
 use octelium_routes::Kind;
 use tokio::{
     sync::watch,
-    task::{JoinError, spawn_blocking},
+    task::JoinError,
     time::{Instant, sleep, sleep_until},
 };
 use tracing::{Instrument, info_span};

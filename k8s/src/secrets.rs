@@ -11,6 +11,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::{StreamExt, TryStreamExt};
 use kube::api::{WatchEvent, WatchParams};
 use octelium_api::backoff::Backoff;
+use octelium_consensus::spawn::boxed;
 use serde_json::Value;
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -101,7 +102,7 @@ impl<T: PartialEq + Send + 'static> Secrets<T> {
         }
         std::iter::from_fn(|| self.tasks.try_join_next()).for_each(propagate_panic);
         for name in names {
-            let follow = |name: &String| (self.tasks.spawn(self.reader.clone().follow(name.clone())), None);
+            let follow = |name: &String| (self.tasks.spawn(boxed(self.reader.clone().follow(name.clone()))), None);
             self.known.entry(name).or_insert_with_key(follow);
         }
     }

@@ -21,7 +21,7 @@ use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
 use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::{router::Routes, view::View};
-use octelium_consensus::State;
+use octelium_consensus::{State, spawn::spawn_blocking};
 use octelium_control::{Control, callers_ca};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
@@ -156,7 +156,7 @@ impl Certificates {
             let Ok(present) = changed.await.map(|state| sources(&state).cloned().collect::<Vec<_>>()) else { return };
             seen = present;
             let this = self.clone();
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || this.reload()).await {
+            if let Ok(Err(error)) = spawn_blocking(move || this.reload()).await {
                 tracing::error!(error = %format!("{error:#}"), "the cluster's new CA can't be used");
             }
         }

@@ -15,7 +15,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Result, anyhow};
 use octelium_actors::supervisor::Supervisor;
-use octelium_consensus::{Freshness, Replica};
+use octelium_consensus::{Freshness, Replica, spawn::spawn_blocking};
 use octelium_control::Control;
 use octelium_proxy::{
     llm::conversations::Conversations,
@@ -77,11 +77,11 @@ impl Node {
     /// What can't be opened, bound or recovered, and what to do.
     pub async fn start(config: &Config) -> Result<Self> {
         let data_dir = config.data_dir.clone();
-        let last_uses = tokio::task::spawn_blocking(move || octelium_control::LastUsesFile::read(&data_dir)).await?;
+        let last_uses = spawn_blocking(move || octelium_control::LastUsesFile::read(&data_dir)).await?;
         // Boxed: the stages are large.
         let mut claimed = Box::pin(claim::start(config)).await?;
         let mut tasks = Tasks::new(&claimed.served.monitor);
-        let prepared = tokio::task::spawn_blocking(octelium_control::prepare);
+        let prepared = spawn_blocking(octelium_control::prepare);
         let mut replicated = Box::pin(replicate::start(config, &mut claimed, &mut tasks)).await?;
         let plane = Box::pin(control_plane::start(config, &mut claimed, &mut replicated, &mut tasks)).await?;
         prepared.await?;

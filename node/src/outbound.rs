@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::{
     client::{Fetch, FetchError, Fetched, HttpClient, Limits},
     occupancy::{Occupancy, WhenFull},
@@ -76,7 +77,7 @@ async fn serve(client: Outbound, mut jobs: mpsc::Receiver<Job>) {
         && let Ok(permit) = permits.clone().acquire_owned().await
     {
         let client = client.clone();
-        tokio::task::spawn_local(async move {
+        spawn_local(async move {
             // The slow names of one team must not take the lookups of those with other destinations.
             let owner = limits.destinations.as_ref().map_or("", |destinations| destinations.key());
             tokio::select! {

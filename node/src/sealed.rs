@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use octelium_actors::StateFeed;
-use octelium_consensus::{SealingKey, state::erasures};
+use octelium_consensus::{SealingKey, spawn::spawn_blocking, state::erasures};
 use octelium_control::Control;
 use octelium_http::memory;
 use octelium_records::{
@@ -80,7 +80,7 @@ async fn sweep((store, control): (Arc<Store>, Control)) {
     let mut reported = None;
     loop {
         let (swept, (earliest, latest)) = (store.clone(), control.time_span_millis());
-        let Ok(result) = tokio::task::spawn_blocking(move || swept.sweep(earliest, latest)).await else { return };
+        let Ok(result) = spawn_blocking(move || swept.sweep(earliest, latest)).await else { return };
         let error = result.as_ref().err().map(Error::to_string);
         if error.is_some() && error != reported {
             let directory = store.directory().display();

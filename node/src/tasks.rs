@@ -20,6 +20,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use octelium_actors::supervisor::Restarts;
 use octelium_api::backoff::Backoff;
+use octelium_consensus::spawn::boxed;
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -61,10 +62,10 @@ impl Tasks {
     /// Runs a loop whose state can't be rebuilt.
     pub fn essential(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let (monitor, task) = (self.monitor.clone(), task.boxed());
-        self.running.spawn(async move {
+        self.running.spawn(boxed(async move {
             let ending = monitor.run(name, task).await;
             monitor.fail(format!("the task `{name}` {ending}"));
-        });
+        }));
     }
 
     fn spawn(
@@ -74,7 +75,8 @@ impl Tasks {
         mut start: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
     ) {
         let mut first = Some(start());
-        self.running.spawn(self.monitor.clone().supervise(name, rule, move || first.take().unwrap_or_else(&mut start)));
+        self.running
+            .spawn(boxed(self.monitor.clone().supervise(name, rule, move || first.take().unwrap_or_else(&mut start))));
     }
 }
 

@@ -14,11 +14,14 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::boot_id;
+use octelium_consensus::{
+    boot_id,
+    spawn::{boxed, spawn_blocking},
+};
 use prost::Message;
 use tokio::{
     sync::Notify,
-    task::{JoinSet, spawn_blocking},
+    task::JoinSet,
     time::{Instant, sleep},
 };
 
@@ -58,7 +61,7 @@ impl Writer {
     pub(super) fn new(directory: &Path, sender: u64) -> Self {
         let (path, is_dirty) = (Arc::<Path>::from(path(directory, sender)), Arc::new(Notify::new()));
         let mut syncing = JoinSet::new();
-        syncing.spawn(sync(Arc::clone(&path), Arc::clone(&is_dirty)));
+        syncing.spawn(boxed(sync(Arc::clone(&path), Arc::clone(&is_dirty))));
         Self { path, file: None, failure: None, owes_flush: false, is_dirty, _syncing: syncing }
     }
 

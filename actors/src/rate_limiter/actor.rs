@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::{Freshness, LeaseRequest, Level, Outcome, Replica, boot_time_ns};
+use octelium_consensus::{Freshness, LeaseRequest, Level, Outcome, Replica, boot_time_ns, spawn::boxed};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, rpc::CallResult};
 use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
@@ -133,7 +133,7 @@ impl Actor for RateLimiterActor {
         );
         let mut tasks = JoinSet::new();
         if let Some(file) = args.parts_file.clone() {
-            tasks.spawn(file.keep());
+            tasks.spawn(boxed(file.keep()));
         }
         let state = OwnState {
             outage: Detector::new(args.freshness.clone(), stored.index()),
@@ -330,7 +330,7 @@ impl OwnState {
 fn send(actor: ActorRef<Msg>, replica: Replica, mut request: LeaseRequest) {
     let sequence = request.sequence;
     #[allow(clippy::disallowed_methods, reason = "ends with its answer, after two seconds at the latest")]
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let asking = async {
             // An older member would ignore them, and its state would differ.
             if !request.refunds.is_empty() && !Box::pin(replica.try_require(Level::MEMBERS)).await? {
@@ -344,13 +344,13 @@ fn send(actor: ActorRef<Msg>, replica: Replica, mut request: LeaseRequest) {
             tracing::debug!(%error, "a request for rate limit leases failed");
         }
         actor.cast(Msg::Answered { sequence, applied }).ok(); // if the actor ended, its successor makes a new request
-    });
+    }));
 }
 
 /// Tells the actor when counters need tokens: one message at a time, however many counters there are.
 fn wake(actor: ActorRef<Msg>, counters: Arc<LocalCounters>) {
     #[allow(clippy::disallowed_methods, reason = "ends with its actor, which is supervised")]
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         loop {
             counters.wake.notified().await;
             if !matches!(actor.call(Msg::Wake, None).await, Ok(CallResult::Success(()))) {
@@ -359,7 +359,7 @@ fn wake(actor: ActorRef<Msg>, counters: Arc<LocalCounters>) {
                 return;
             }
         }
-    });
+    }));
 }
 
 #[cfg(test)]

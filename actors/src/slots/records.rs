@@ -13,13 +13,11 @@ use octelium_consensus::{
         bound::{open_key, seal_key},
         head,
     },
+    spawn::spawn_blocking,
     state::keyspace::SLOT_PARTS,
 };
 use prost::Message;
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use super::{
     IDLE_TICK, PART_ABOVE, Slots, TICK, limits, now,

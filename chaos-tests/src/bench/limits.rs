@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use octelium_consensus::spawn::boxed;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -116,7 +117,7 @@ async fn load(
     for (node, address) in nodes.iter().enumerate().flat_map(|node| std::iter::repeat_n(node, connections)) {
         let (count, other, is_over, turns) = (count.clone(), other.clone(), is_over.clone(), turns.clone());
         let address = *address;
-        tasks.spawn(async move {
+        tasks.spawn(boxed(async move {
             let mut stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             let mut buffer = vec![0; 16 << 10];
@@ -139,7 +140,7 @@ async fn load(
                 }
             }
             Ok::<_, anyhow::Error>(())
-        });
+        }));
     }
     let processes: Vec<u32> = (0..nodes.len()).filter_map(|node| cluster.nodes.process_id(node)).collect();
     let used = || processes.iter().map(|process| cpu(*process)).sum::<Result<Duration>>();

@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use octelium_consensus::spawn::boxed;
 use serde_json::json;
 use tokio::{
     task::JoinSet,
@@ -53,7 +54,7 @@ pub async fn run(world: &World, nodes: &mut Nodes, length: Duration, seed: u64) 
     let (mut tasks, mut random) = (JoinSet::new(), Random::new(seed));
     let newest = [0, 1].map(|first| Arc::new(AtomicU64::new(first)));
     for newest in newest.iter().cycle().take(2 * AT_ONCE) {
-        tasks.spawn(spend(callers.clone(), newest.clone(), Random::new(random.below(u64::MAX))));
+        tasks.spawn(boxed(spend(callers.clone(), newest.clone(), Random::new(random.below(u64::MAX)))));
     }
     let mut rest = length;
     if nodes.upgraded.is_some() {

@@ -23,6 +23,7 @@ use std::{
 };
 
 use anyhow::Result;
+use octelium_consensus::spawn::boxed;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -113,9 +114,9 @@ impl Features {
     /// Starts the callers that every version can serve.
     pub fn begin_common(self: &Arc<Self>, tasks: &mut JoinSet<()>, seed: u64) {
         self.world.history.expect(&secrets::DEEDS);
-        tasks.spawn(secrets::run(self.clone(), Random::new(seed ^ 0x5ec)));
+        tasks.spawn(boxed(secrets::run(self.clone(), Random::new(seed ^ 0x5ec))));
         for node in self.world.nodes() {
-            tasks.spawn(claims::run(self.clone(), node, Random::new(seed ^ (0xc1a0 + node as u64))));
+            tasks.spawn(boxed(claims::run(self.clone(), node, Random::new(seed ^ (0xc1a0 + node as u64)))));
         }
     }
 
@@ -129,9 +130,9 @@ impl Features {
         world.apply_everywhere(&text).await?;
         history.expect(&[&budgets::DEEDS[..], &logins::DEEDS, &tools::DEEDS, &rotation::DEEDS].concat());
         budgets::begin(self, tasks, seed);
-        tasks.spawn(logins::run(self.clone(), Random::new(seed ^ 0x106)));
-        tasks.spawn(tools::run(self.clone(), Random::new(seed ^ 0x700)));
-        tasks.spawn(rotation::run(self.clone(), Random::new(seed ^ 0x407)));
+        tasks.spawn(boxed(logins::run(self.clone(), Random::new(seed ^ 0x106))));
+        tasks.spawn(boxed(tools::run(self.clone(), Random::new(seed ^ 0x700))));
+        tasks.spawn(boxed(rotation::run(self.clone(), Random::new(seed ^ 0x407))));
         Ok(())
     }
 
@@ -148,8 +149,8 @@ impl Features {
             .apply_everywhere(&manifests.join("---\n").replace("%UPSTREAM%", &self.servers.upstream.to_string()))
             .await?;
         world.history.expect(&[teams::DEEDS, approvals::DEEDS, batches::DEEDS].concat());
-        tasks.spawn(teams::run(self.clone(), Random::new(seed ^ 0x7ea)));
-        tasks.spawn(approvals::run(self.clone(), approver, Random::new(seed ^ 0xa99)));
+        tasks.spawn(boxed(teams::run(self.clone(), Random::new(seed ^ 0x7ea))));
+        tasks.spawn(boxed(approvals::run(self.clone(), approver, Random::new(seed ^ 0xa99))));
         batches::begin(self, tasks, seed);
         Ok(())
     }

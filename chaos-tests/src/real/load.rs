@@ -16,6 +16,7 @@ use octelium_api::{
     control::{SetLockRequest, WaitForIndexRequest},
     meta::{GetOptions, ObjectReference},
 };
+use octelium_consensus::spawn::boxed;
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
@@ -215,11 +216,11 @@ impl World {
         self.history.expect(&[WRITTEN]);
         let (mut tasks, values) = (JoinSet::new(), Arc::new(AtomicU64::new(1)));
         for node in self.nodes() {
-            tasks.spawn(self.clone().ask_open(node));
+            tasks.spawn(boxed(self.clone().ask_open(node)));
         }
         for number in 0..3 {
             let random = Random::new(seed ^ (0xa11 + number));
-            tasks.spawn(self.clone().write_and_read(random, values.clone()));
+            tasks.spawn(boxed(self.clone().write_and_read(random, values.clone())));
         }
         tasks
     }
@@ -231,12 +232,12 @@ impl World {
         let tokens = watch::Sender::new(String::new());
         for node in self.nodes() {
             for _ in 0..2 {
-                tasks.spawn(self.clone().ask_limited(node));
+                tasks.spawn(boxed(self.clone().ask_limited(node)));
             }
-            tasks.spawn(self.clone().ask_daily(node));
-            tasks.spawn(self.clone().visit(node, tokens.subscribe()));
+            tasks.spawn(boxed(self.clone().ask_daily(node)));
+            tasks.spawn(boxed(self.clone().visit(node, tokens.subscribe())));
         }
-        tasks.spawn(self.clone().revoke(Random::new(seed ^ 0xbad), tokens));
+        tasks.spawn(boxed(self.clone().revoke(Random::new(seed ^ 0xbad), tokens)));
         tasks
     }
 

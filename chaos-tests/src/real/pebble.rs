@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use octelium_consensus::spawn::boxed;
 use serde_json::json;
 use tokio::{
     io::{AsyncWriteExt, copy_bidirectional},
@@ -62,7 +63,7 @@ impl Pebble {
             let (listener, nodes, turn) = (TcpListener::bind((LOOPBACK, 0)).await?, nodes.clone(), AtomicUsize::new(0));
             ports.push(listener.local_addr()?.port());
             let pass = move |stream| balance(stream, nodes.clone(), turn.fetch_add(1, Relaxed), port);
-            balancers.spawn(accept(listener, pass));
+            balancers.spawn(boxed(accept(listener, pass)));
         }
         // All are held at once, so that they differ.
         let held = [host, host, LOOPBACK, LOOPBACK].map(|at| std::net::TcpListener::bind((at, 0)));

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_consensus::spawn::boxed;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -63,14 +64,14 @@ impl Relay {
         let datagrams = Arc::new(UdpSocket::bind(address).await?);
         let way = Way { round_trip, lost, random: Arc::new(AtomicU64::new(u64::from(to.port()))) };
         let mut tasks = JoinSet::new();
-        tasks.spawn(relay_datagrams(datagrams, to, way.clone()));
-        tasks.spawn(async move {
+        tasks.spawn(boxed(relay_datagrams(datagrams, to, way.clone())));
+        tasks.spawn(boxed(async move {
             let mut connections = JoinSet::new();
             while let Ok((near, _)) = listener.accept().await {
-                connections.spawn(relay(near, to, way.clone()));
+                connections.spawn(boxed(relay(near, to, way.clone())));
                 while connections.try_join_next().is_some() {}
             }
-        });
+        }));
         Ok(Self { address, _tasks: tasks })
     }
 }
@@ -134,15 +135,15 @@ async fn relay_datagrams(near: Arc<UdpSocket>, to: SocketAddr, way: Way) {
                 continue;
             }
             let far = Arc::new(far);
-            tasks.spawn(answer(far.clone(), near.clone(), from, way.clone()));
+            tasks.spawn(boxed(answer(far.clone(), near.clone(), from, way.clone())));
             senders.insert(from, far);
         }
         if let Some(far) = senders.get(&from).filter(|_| !way.loses()).cloned() {
             let (message, arrives) = (datagram[..length].to_vec(), Instant::now() + way.round_trip / 2);
-            tasks.spawn(async move {
+            tasks.spawn(boxed(async move {
                 sleep_until(arrives).await;
                 far.send(&message).await.ok(); // as lost as any other
-            });
+            }));
         }
     }
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use octelium_consensus::spawn::boxed;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
@@ -50,8 +51,8 @@ impl Servers {
         let (plain, secure) = (TcpListener::bind((host, 0)).await?, TcpListener::bind((host, 0)).await?);
         let (upstream, provider) = (plain.local_addr()?, Arc::new(Provider::new(secure.local_addr()?)?));
         let (mut tasks, shared) = (JoinSet::new(), provider.clone());
-        tasks.spawn(accept(plain, move |stream| upstream_connection(stream, history.clone())));
-        tasks.spawn(accept(secure, move |stream| provider_connection(stream, shared.clone())));
+        tasks.spawn(boxed(accept(plain, move |stream| upstream_connection(stream, history.clone()))));
+        tasks.spawn(boxed(accept(secure, move |stream| provider_connection(stream, shared.clone()))));
         Ok(Self { upstream, provider, _tasks: tasks })
     }
 }
@@ -65,7 +66,7 @@ where
     loop {
         // An error is that of a connection which a killed node has left behind.
         if let Ok((stream, _)) = listener.accept().await {
-            connections.spawn(serve(stream));
+            connections.spawn(boxed(serve(stream)));
         }
         while connections.try_join_next().is_some() {}
     }

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
+use octelium_consensus::spawn::boxed;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{
@@ -107,13 +108,13 @@ impl Slots {
         let manifest = include_str!("slots.yaml").replace("%UPSTREAM%", &listener.local_addr()?.to_string());
         let manifest = manifest.replace("%CAP%", &CAP.to_string());
         let (mut server, history, running) = (JoinSet::new(), world.history.clone(), Running::default());
-        server.spawn(accept(listener, move |stream| serve(stream, history.clone(), running.clone())));
+        server.spawn(boxed(accept(listener, move |stream| serve(stream, history.clone(), running.clone()))));
         world.apply_everywhere(&manifest).await?;
         world.history.expect(&[ANSWERED]);
         for node in world.nodes() {
             for number in 0..=SHORT_CALLERS {
                 let random = Random::new(seed ^ (0x5107 + 16 * node as u64 + number));
-                callers.spawn(keep_calling(world.clone(), node, if number == 0 { LONG } else { SHORT }, random));
+                callers.spawn(boxed(keep_calling(world.clone(), node, if number == 0 { LONG } else { SHORT }, random)));
             }
         }
         Ok(Self { world: world.clone(), _server: server })
@@ -123,7 +124,7 @@ impl Slots {
     pub fn judge_queue(&self, callers: &mut JoinSet<()>) {
         self.world.history.inner.lock().queued = Some(Vec::new());
         self.world.history.expect(&[ANSWERED_LATER, REFUSED]);
-        callers.spawn(keep_bursting(self.world.clone()));
+        callers.spawn(boxed(keep_bursting(self.world.clone())));
     }
 
     /// Once faults and callers have ended, all slots must be free again, and calls must keep them for longer than a lease.

@@ -8,7 +8,7 @@ use openraft::BasicNode;
 use tokio::time::{Instant, timeout_at};
 
 use super::Method;
-use crate::{group::Member, replica::Replica};
+use crate::{group::Member, replica::Replica, spawn::spawn_blocking};
 
 /// The longest request or reply.
 pub const CONVERSATIONS_BYTES_MAX: usize = 128 << 20;
@@ -35,6 +35,6 @@ impl Replica {
     /// `None` while the node starts.
     pub(super) async fn conversations_here(&self, request: Bytes) -> Option<Vec<u8>> {
         let inner = self.inner.clone();
-        tokio::task::spawn_blocking(move || Some(inner.conversations.get()?(request))).await.ok()?
+        spawn_blocking(move || Some(inner.conversations.get()?(request))).await.ok()?
     }
 }

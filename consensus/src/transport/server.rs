@@ -19,6 +19,7 @@ use crate::{
     raft::{Proposal, SnapshotMeta, Vote},
     replica::Replica,
     snapshot,
+    spawn::spawn_blocking,
     state::{State, budgets::Excerpt},
 };
 
@@ -157,9 +158,8 @@ impl Replica {
 /// Reads a snapshot on another thread while it arrives.
 async fn read_snapshot(mut request: RequestStream) -> Result<(SnapshotMeta, State), Error> {
     let (sender, receiver) = mpsc::channel::<Result<Bytes, String>>(4);
-    let reading = tokio::task::spawn_blocking(move || {
-        snapshot::read_from(Path::new(ARRIVING), Pipe { receiver, part: Bytes::new() })
-    });
+    let reading =
+        spawn_blocking(move || snapshot::read_from(Path::new(ARRIVING), Pipe { receiver, part: Bytes::new() }));
     while let Some(part) = request.next().await {
         if sender.send(part).await.is_err() {
             break; // the reader found it bad

@@ -29,7 +29,7 @@ use octelium_api::{
         event::{Severity, Type},
     },
 };
-use octelium_consensus::{RETURN_WITHIN, State};
+use octelium_consensus::{RETURN_WITHIN, State, spawn::spawn_blocking};
 
 use self::found::Found;
 pub(crate) use self::{
@@ -174,7 +174,7 @@ async fn read_state(inner: &Arc<Inner>, known: &mut [Option<(u64, Instant, Arc<F
     let mut parts = Vec::new();
     for (Source { types, version, read }, known) in SOURCES.into_iter().zip(known) {
         let (own, last) = (inner.clone(), known.clone());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let state = own.store.state();
             let version = version(&own, &state);
             last.filter(|(of, at, _)| *of == version && at.elapsed() < UNCHANGED_FOR).unwrap_or_else(|| {

@@ -27,7 +27,6 @@ mod route_context;
 pub mod share;
 pub mod shutdown;
 mod tap;
-mod task;
 pub mod upstream;
 
 use std::{

@@ -20,6 +20,7 @@ use octelium_api::{
 use octelium_consensus::{
     Member, Replica,
     question::{Outcome, Question, Unanswered},
+    spawn::spawn_blocking,
 };
 use serde_json::{Value, json};
 
@@ -57,7 +58,7 @@ pub(crate) async fn collect(served: Arc<Served>, client: String) -> Result<Diagn
         Box::pin(ask_others(served.replica.get())),
     );
     let gathered = Gathered { status: serde_json::to_value(status)?, cluster, events, answers };
-    let packing = tokio::task::spawn_blocking(move || {
+    let packing = spawn_blocking(move || {
         let _turn = turn;
         pack(&served, &client, gathered)
     });

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use octelium_api::level::Level;
+use octelium_consensus::spawn::spawn_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -62,13 +63,13 @@ pub(super) async fn check(served: &Served) -> Result<()> {
     while child.try_wait()?.is_none() {
         if Instant::now() >= deadline {
             child.kill()?;
-            tokio::task::spawn_blocking(move || child.wait());
+            spawn_blocking(move || child.wait());
             bail!("`{program} check` didn't finish within {CHECK_WITHIN:?}");
         }
         // The standard library has no wait for a child with a timeout.
         sleep(Duration::from_millis(20)).await;
     }
-    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await??;
+    let output = spawn_blocking(|| child.wait_with_output()).await??;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "`{program} check` failed ({}): {}", output.status, errors.trim());
     ensure!(

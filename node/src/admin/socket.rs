@@ -16,6 +16,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use octelium_api::control::Diagnosis;
+use octelium_consensus::spawn::boxed;
 use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -194,9 +195,9 @@ async fn accept((listener, served, pod): (Arc<UnixListener>, Arc<Served>, Option
             continue; // its caller sees a closed connection
         }
         let (served, pod) = (served.clone(), pod.clone());
-        calls.spawn(async move {
+        calls.spawn(boxed(async move {
             serve(stream, &served, pod.as_deref()).await.ok(); // a slow caller is cut off
-        });
+        }));
     }
 }
 

@@ -6,6 +6,7 @@ use std::{fs::File, io::Read, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context, Result, bail};
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
+use octelium_consensus::spawn::spawn_blocking;
 use rustls::sign::CertifiedKey;
 use tokio::{sync::Notify, time::Instant};
 use zeroize::Zeroizing;
@@ -186,7 +187,7 @@ impl ConfiguredCertificates {
             let is_asked = tokio::time::timeout(period, self.reload_requested.notified()).await.is_ok();
             // Read on a thread that may block: disks may be slow or remote.
             let given = self.clone();
-            let looked = tokio::task::spawn_blocking(move || {
+            let looked = spawn_blocking(move || {
                 let has_changed = given.reload_changed(&mut failures, is_asked);
                 (failures, has_changed)
             });

@@ -12,7 +12,7 @@ use octelium_api::{
     Kind, Object,
     core::{Secret, secret::spec::data::Type},
 };
-use octelium_consensus::{Change, State, Stored};
+use octelium_consensus::{Change, State, Stored, spawn::spawn_blocking};
 use octelium_control::{
     Control,
     certificates::{PROGRESS_PREFIX, configured},
@@ -45,7 +45,7 @@ pub fn follow(certificates: Arc<ConfiguredCertificates>, control: Control) -> im
                 continue;
             }
             // A change may hold thousands of certificates, and Raft shares this thread.
-            let following = tokio::task::spawn_blocking(move || {
+            let following = spawn_blocking(move || {
                 follower.follow(state);
                 follower
             });

@@ -4,6 +4,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use octelium_consensus::spawn::boxed;
 use octelium_proxy::upstream::forward::tls::Unverified;
 use rustls::{
     ClientConfig, crypto::aws_lc_rs::default_provider, pki_types::ServerName, server::Acceptor, version::TLS13,
@@ -97,7 +98,7 @@ async fn wait_for_caller(listener: &TcpListener) -> String {
     loop {
         tokio::select! {
             Ok((stream, _)) = listener.accept(), if callers.len() < CALLERS_MAX => {
-                callers.spawn(timeout(ANSWER_WITHIN, sought_node(stream)));
+                callers.spawn(boxed(timeout(ANSWER_WITHIN, sought_node(stream))));
             }
             Some(caller) = callers.join_next() => if let Ok(Ok(Some((node, cluster)))) = caller {
                 return format!("cluster {cluster} looks for its node {node} at this address");

@@ -23,6 +23,7 @@ use hyper::{body::Frame, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use octelium_consensus::{
     question::Unanswered,
+    spawn::boxed,
     transport::{CONVERSATIONS_BYTES_MAX, Link, LinkError, Method, Parts},
 };
 use octelium_proxy::upstream::forward::{resolver::RESOLVER, tcp};
@@ -307,11 +308,11 @@ where
         .await
         .context("beginning HTTP/2")?;
     #[allow(clippy::disallowed_methods, reason = "ends with the connection, whose sender its caller holds")]
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         if let Err(error) = connection.await {
             tracing::debug!(%error, "a connection to a node ended");
         }
-    });
+    }));
     Ok(sender)
 }
 

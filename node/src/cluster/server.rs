@@ -19,7 +19,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Full, Limited};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use octelium_consensus::{Error, Level, Replica, transport::Method};
+use octelium_consensus::{Error, Level, Replica, spawn::boxed, transport::Method};
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, UnixTime},
@@ -143,11 +143,11 @@ async fn accept((listener, shared): (Arc<TcpListener>, Arc<Shared>)) {
             Ok((stream, from)) => {
                 let (shared, is_node) = (shared.clone(), Arc::new(AtomicBool::new(false)));
                 let known = is_node.clone();
-                let connection = connections.spawn(async move {
+                let connection = connections.spawn(boxed(async move {
                     if let Err(error) = serve(stream, &shared, &known).await {
                         tracing::debug!(%from, error = %format!("{error:#}"), "a connection of a node ended");
                     }
-                });
+                }));
                 // Until it shows a certificate, a connection is a stranger's. When there are too many of them, the
                 // oldest is closed, so that nodes get through.
                 strangers.retain(|(stranger, is_node)| !stranger.is_finished() && !is_node.load(Ordering::Relaxed));

@@ -4,6 +4,7 @@
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::FutureExt;
+use octelium_consensus::spawn::boxed;
 use tokio::sync::watch;
 
 /// Clones are handles to the same connection.
@@ -58,7 +59,7 @@ impl<S: Clone + Send + Sync + 'static> SharedConnection<S> {
         if begins {
             let (shared, connecting) = (self.clone(), connect());
             #[allow(clippy::disallowed_methods, reason = "it ends by itself, whether or not somebody waits for it")]
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 // Else a panic would leave the connection in the making for ever.
                 let made = AssertUnwindSafe(connecting).catch_unwind().await;
                 shared.0.send_replace(match made {
@@ -66,7 +67,7 @@ impl<S: Clone + Send + Sync + 'static> SharedConnection<S> {
                     Ok(Err(reason)) => State::Failed(reason),
                     Err(_) => State::Failed("connecting panicked".to_owned()),
                 });
-            });
+            }));
         }
         let made = state.wait_for(|state| !matches!(state, State::Making)).await;
         match made.as_deref() {

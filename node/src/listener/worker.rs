@@ -19,7 +19,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use octelium_actors::{Views, rate_limiter::local::LocalLimits};
 use octelium_api::{Reference, name};
-use octelium_consensus::SealingKey;
+use octelium_consensus::{SealingKey, spawn::boxed_local};
 use octelium_control::Control;
 use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits, Pool, PoolLimits};
 use octelium_http2::ServeError;
@@ -251,24 +251,33 @@ async fn run(
     // They share their state with the requests, so a panic may have left it broken: none is restarted.
     let (mut loops, mut acceptors) = (JoinSet::new(), JoinSet::new());
     let mut names = vec![
-        ("flush", loops.spawn_local(flush_and_sweep(server.clone(), index))),
-        ("flush_now", loops.spawn_local(server.parts.flush.clone().serve(server.proxy.access_log.clone()))),
-        ("shutdown", loops.spawn_local(in_flight.clone().follow_shutdown(index))),
-        ("views", loops.spawn_local(follow_views(server.parts.views.clone(), in_flight))),
-        ("fair_share", loops.spawn_local(octelium_http1::fair_share::run_scheduler())),
-        ("write_batch", loops.spawn_local(octelium_http1::write_batch::run_writer())),
-        ("tunnels", loops.spawn_local(tunneled::serve(server.clone(), tunnels))),
+        ("flush", loops.spawn_local(boxed_local(flush_and_sweep(server.clone(), index)))),
+        (
+            "flush_now",
+            loops.spawn_local(boxed_local(server.parts.flush.clone().serve(server.proxy.access_log.clone()))),
+        ),
+        ("shutdown", loops.spawn_local(boxed_local(in_flight.clone().follow_shutdown(index)))),
+        ("views", loops.spawn_local(boxed_local(follow_views(server.parts.views.clone(), in_flight)))),
+        ("fair_share", loops.spawn_local(boxed_local(octelium_http1::fair_share::run_scheduler()))),
+        ("write_batch", loops.spawn_local(boxed_local(octelium_http1::write_batch::run_writer()))),
+        ("tunnels", loops.spawn_local(boxed_local(tunneled::serve(server.clone(), tunnels)))),
     ];
     if index == 0 {
-        names.push(("probes", loops.spawn_local(octelium_proxy::upstream::forward::probes::run(server.proxy.clone()))));
-        names.push(("batches", loops.spawn_local(octelium_proxy::llm::settlement::run(server.proxy.clone()))));
+        names.push((
+            "probes",
+            loops.spawn_local(boxed_local(octelium_proxy::upstream::forward::probes::run(server.proxy.clone()))),
+        ));
+        names.push((
+            "batches",
+            loops.spawn_local(boxed_local(octelium_proxy::llm::settlement::run(server.proxy.clone()))),
+        ));
     }
     for socket in sockets {
         let listener = TcpListener::from_std(socket.listener)?;
         tcp::keep_alive(&listener)?;
-        acceptors.spawn_local(accept(server.clone(), listener, socket.accepted, socket.listen));
+        acceptors.spawn_local(boxed_local(accept(server.clone(), listener, socket.accepted, socket.listen)));
     }
-    acceptors.spawn_local(ports::serve(server.clone(), opened));
+    acceptors.spawn_local(boxed_local(ports::serve(server.clone(), opened)));
     let failed = tokio::select! {
         () = server.parts.shutdown.reached(Phase::Draining) => None,
         _ = loops.join_next() => names.iter().find(|(_, task)| task.is_finished()).map(|(name, _)| *name),

@@ -4,7 +4,7 @@
 use std::{net::UdpSocket, sync::Arc};
 
 use anyhow::{Context, Result};
-use octelium_consensus::{SealingKey, seal::KeyFile};
+use octelium_consensus::{SealingKey, seal::KeyFile, spawn::spawn_blocking};
 use octelium_records::access::Store;
 
 use crate::{
@@ -123,7 +123,7 @@ async fn with_key_file<T: Send + 'static>(
     work: fn(&KeyFile) -> Result<T, octelium_consensus::Error>,
 ) -> Result<T> {
     let file = config.key_file();
-    Ok(tokio::task::spawn_blocking(move || work(&file)).await??)
+    Ok(spawn_blocking(move || work(&file)).await??)
 }
 
 fn pod_links(pod: &Arc<Pod>, served: &Arc<Served>) -> PodLinks {

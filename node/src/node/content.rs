@@ -10,7 +10,7 @@ use std::{
 };
 
 use octelium_api::{Kind, control::CallContent};
-use octelium_consensus::{State, state::erasures};
+use octelium_consensus::{State, spawn::spawn_blocking, state::erasures};
 use octelium_control::{
     Control,
     content::{NodeContent, Unreadable},
@@ -81,7 +81,7 @@ impl Content {
             // The stored state may lack a Service whose content is on disk.
             let state = self.view_age.freshness.has_caught_up().then(|| feed.borrow().clone());
             let (content, now_millis) = (self.clone(), control.time_span_millis());
-            let round = tokio::task::spawn_blocking(move || {
+            let round = spawn_blocking(move || {
                 let written = content.store.disk.flush();
                 let purged = state.map_or(Ok(()), |state| content.purge(&state, now_millis, &mut progress));
                 content.report(written.and(purged), &mut progress);

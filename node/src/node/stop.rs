@@ -4,6 +4,7 @@ use std::{thread::JoinHandle, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::{OptionFuture, join};
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase, Shutdown};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -102,8 +103,7 @@ impl Node {
         let Serving { sources, workers, shutdown, exporter, record_threads, .. } = self.serving;
         sources.tunnels.stop().await;
         shutdown.0.enter(Phase::Draining);
-        let mut ended =
-            tokio::task::spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
+        let mut ended = spawn_blocking(move || workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>());
         let waiting = async {
             match deadline {
                 Some(deadline) => shutdown.0.unless_forced(sleep_until(deadline)).await,
@@ -135,7 +135,7 @@ impl Node {
             }
         };
         let content = sources.pool_owners.content.clone();
-        let last_content = tokio::task::spawn_blocking(move || content.disk.flush());
+        let last_content = spawn_blocking(move || content.disk.flush());
         let records = async {
             self.writer.finish().await;
             if !shutdown.0.is_restart() {

@@ -8,6 +8,7 @@ mod spec;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use octelium_consensus::spawn::boxed;
 use octelium_control::{Control, containers::Workloads};
 use tokio::{sync::watch, task::JoinSet};
 
@@ -36,7 +37,7 @@ pub async fn run(socket: PathBuf, node: u64, control: Control) {
                 task.send_if_modified(|old| std::mem::replace(old, workload) != *old);
             } else {
                 let (sender, receiver) = watch::channel(workload);
-                tasks.spawn(Replicas::new(name.clone(), engine.clone(), control.clone()).run(receiver));
+                tasks.spawn(boxed(Replicas::new(name.clone(), engine.clone(), control.clone()).run(receiver)));
                 running.insert(name, sender);
             }
         }

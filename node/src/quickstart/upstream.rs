@@ -4,6 +4,7 @@
 use std::{io, net::SocketAddr, rc::Rc};
 
 use http::{HeaderValue, StatusCode, header};
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::{Body, Request, Response};
 use octelium_http1::{Drain, Handler, Limits, MalformedRequest, serve};
 use serde_json::json;
@@ -40,7 +41,7 @@ async fn accept(listener: std::net::TcpListener, expected: String) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let demo = demo.clone();
-                tokio::task::spawn_local(async move {
+                spawn_local(async move {
                     if let Err(error) = serve(stream, &Limits::default(), &*demo, &Drain::new()).await {
                         tracing::debug!(%error, "a connection of the demo upstream ended early");
                     }

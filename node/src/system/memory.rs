@@ -10,6 +10,7 @@ use std::{
 };
 
 use octelium_actors::cache::Store;
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_http::memory::{self, Pressure};
 use octelium_proxy::inbound::{body, shed};
 use parking_lot::Mutex;
@@ -50,7 +51,7 @@ pub fn divide(config: &Config) {
 pub async fn watch(bytes_max: Option<usize>, cache: Arc<Store>) {
     let mut monitor = Monitor { bytes_max, cache, sockets: Sockets::default(), halved_at: None };
     loop {
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = spawn_blocking(move || {
             monitor.check();
             monitor
         });

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_control::access_log::Ring;
 use octelium_proxy::observe::{
     access_log::{BUFFER_BYTES, Sink as RecordSink},
@@ -113,7 +114,7 @@ impl Writer {
     pub async fn finish(self) {
         let Self { queue, thread, .. } = self;
         drop(queue);
-        let ended = tokio::task::spawn_blocking(move || thread.join());
+        let ended = spawn_blocking(move || thread.join());
         match tokio::time::timeout(FINISH_WITHIN, ended).await {
             Ok(Ok(Ok(()))) => {}
             Ok(_) => tracing::error!("the access log's writer failed"),

@@ -15,7 +15,7 @@ use std::{
 };
 
 use octelium_api::{Kind, Object, core::cluster_config::spec};
-use octelium_consensus::{SealingKey, State};
+use octelium_consensus::{SealingKey, State, spawn::spawn_local};
 use octelium_proxy::{
     Now,
     observe::telemetry::{metrics::USERS, unix_nanos},
@@ -25,7 +25,7 @@ use octelium_telemetry::{Signal, metrics::Deltas, otlp, queue::Queue};
 use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{oneshot, watch},
-    task::{JoinHandle, spawn_local},
+    task::JoinHandle,
     time::{Instant, sleep_until, timeout_at},
 };
 

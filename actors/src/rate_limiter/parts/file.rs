@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::{boot_id, boot_time_ns};
+use octelium_consensus::{boot_id, boot_time_ns, spawn::spawn_blocking};
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use super::{PARTS_MAX, Part, Parts};
 use crate::{

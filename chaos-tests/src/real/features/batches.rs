@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use octelium_api::control::{ListRateLimitsRequest, RateLimitSelector};
+use octelium_consensus::spawn::boxed;
 use serde_json::{Value, json};
 use tokio::{task::JoinSet, time::sleep};
 
@@ -59,7 +60,7 @@ pub fn begin(features: &Arc<Features>, tasks: &mut JoinSet<()>, seed: u64) {
         User { features: features.clone(), visitor: FIRST_MEMBER + place, token: token.clone() }
     };
     for place in 0..2 {
-        tasks.spawn(run(user(place), user(1 - place), Random::new(seed ^ (0xba7c + place))));
+        tasks.spawn(boxed(run(user(place), user(1 - place), Random::new(seed ^ (0xba7c + place)))));
     }
 }
 

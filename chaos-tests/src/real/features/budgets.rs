@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use octelium_consensus::spawn::boxed;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{FIRST_MEMBER, Features};
@@ -31,7 +32,7 @@ pub fn callers(features: &Features) -> Callers {
 pub fn begin(features: &Features, tasks: &mut JoinSet<()>, seed: u64) {
     for node in features.world.nodes() {
         let random = Random::new(seed ^ (0xb0d0 + node as u64));
-        tasks.spawn(run(callers(features), node, features.newest_budget.clone(), random));
+        tasks.spawn(boxed(run(callers(features), node, features.newest_budget.clone(), random)));
     }
 }
 

@@ -7,7 +7,9 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use octelium_actors::Views;
 use octelium_api::{Object, level::Level, status};
-use octelium_consensus::{Command, Erased, Outcome, Replica, SealingKey, State, Write, state::keyspace};
+use octelium_consensus::{
+    Command, Erased, Outcome, Replica, SealingKey, State, Write, spawn::spawn_blocking, state::keyspace,
+};
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
 use tracing::{Instrument, field::Empty, info_span};
@@ -253,7 +255,7 @@ impl Store {
             attempts += 1;
             self.catch_up().await?;
             let alone = self.one_by_one.lock().await;
-            let built = tokio::task::spawn_blocking(build.clone()).await;
+            let built = spawn_blocking(build.clone()).await;
             let (value, proposal) =
                 built.map_err(|_| Rejection::new(Code::Unavailable, "the check was interrupted"))??;
             let committed = match self.propose(&proposal, self.now(), String::new()).await.map(|(outcome, _)| outcome) {

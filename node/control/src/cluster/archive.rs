@@ -19,7 +19,7 @@ use octelium_api::{
     core::cluster_config::spec::Archive,
     name, validate,
 };
-use octelium_consensus::State;
+use octelium_consensus::{State, spawn::spawn_blocking};
 
 pub(crate) use self::progress::{Memory, answer_flush, answer_progress, settle};
 use crate::{Control, Inner};
@@ -123,7 +123,7 @@ fn abridged(error: &str) -> String {
 async fn blocking<T: Send + 'static, E: ToString>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
-    let done = tokio::task::spawn_blocking(move || work().map_err(|error| error.to_string())).await;
+    let done = spawn_blocking(move || work().map_err(|error| error.to_string())).await;
     done.map_err(|_| "the work was interrupted".to_owned())?
 }
 

@@ -23,7 +23,7 @@ use octelium_api::control::{
     PrepareRotationRequest, PreparedRotation, Rotation,
     rotation::{Key, Step},
 };
-use octelium_consensus::{SealingKey, Write};
+use octelium_consensus::{SealingKey, Write, spawn::spawn_blocking};
 use octelium_tokens::seal;
 use parking_lot::Mutex;
 use prost_types::Timestamp;
@@ -175,7 +175,7 @@ pub(crate) async fn start(inner: &Inner, actor: &Actor, id: &str) -> Result<Rota
         return Err(busy());
     }
     let (own, new) = (store.sealing.clone(), prepared.clone());
-    let adding = tokio::task::spawn_blocking(move || new.sealing.as_ref().map_or(Ok(()), |new| own.add(new)));
+    let adding = spawn_blocking(move || new.sealing.as_ref().map_or(Ok(()), |new| own.add(new)));
     adding.await.map_err(failed)?.map_err(|error| failed(member::unwritable(&error)))?;
 
     let starting = store.change(actor, |plan| {
@@ -223,7 +223,7 @@ pub(crate) async fn get(inner: &Inner) -> Rotation {
     }
     // These go through all resources.
     let _turn = inner.listings.acquire().await;
-    let counting = tokio::task::spawn_blocking(move || match record.step() {
+    let counting = spawn_blocking(move || match record.step() {
         Step::Revoke => (revoke::left(&state).count(), Vec::new()),
         Step::Reseal => (reseal::left(&state, &record).count(), Vec::new()),
         Step::Done if record.is_compromised => (0, exposed::list(&state, &record)),

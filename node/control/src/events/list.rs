@@ -11,7 +11,7 @@ use octelium_api::{
     },
     team::Role,
 };
-use octelium_consensus::State;
+use octelium_consensus::{State, spawn::spawn_blocking};
 use tonic::Code;
 
 use super::Reading;
@@ -117,7 +117,7 @@ pub(crate) async fn list(
     }
     let (reading, state) = (super::read(inner).await, inner.store.state());
     let _turn = inner.listings.acquire().await;
-    let selecting = tokio::task::spawn_blocking(move || select(&reading, &state, &visible, &request));
+    let selecting = spawn_blocking(move || select(&reading, &state, &visible, &request));
     let selected = selecting.await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))?;
     Ok(ListEventsResponse { is_filtered, ..selected })
 }

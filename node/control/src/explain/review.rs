@@ -23,7 +23,7 @@ use std::{
 
 use octelium_actors::{issuers::Issuers, policies::PolicyCache, reach::Late, router::Routes, sessions::SessionEntry};
 use octelium_api::control::{AccessHolder, ListAccessRequest, ListAccessResponse};
-use octelium_consensus::State;
+use octelium_consensus::{State, spawn::spawn_blocking};
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Code;
@@ -80,7 +80,7 @@ pub async fn list(
         now: store.now(),
     };
     let inner = inner.clone();
-    let work = tokio::task::spawn_blocking(move || {
+    let work = spawn_blocking(move || {
         let _turns = turns;
         let names: Vec<_> =
             selection.holders(&compiled).into_iter().filter(|name| *name > request.page_token).collect();

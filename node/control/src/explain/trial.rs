@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_api::control::Change;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    task::JoinHandle,
-};
+use octelium_consensus::spawn::{Blocking, spawn_blocking};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Code;
 
 use crate::{
@@ -47,13 +45,13 @@ pub async fn start<T: Send + 'static>(
     actor: Actor,
     changes: Vec<Change>,
     work: impl FnOnce(Planned) -> Result<T, Rejection> + Send + 'static,
-) -> Result<JoinHandle<Result<T, Rejection>>, Rejection> {
+) -> Result<Blocking<Result<T, Rejection>>, Rejection> {
     let turn = turn(&inner.trials, TURN_WITHIN).await?;
     inner.store.catch_up().await?;
     // Nothing is changed, so nobody is locked out.
     let plan = inner.store.plan(&Actor { allows_lockout: true, ..actor });
     let (sealing, linter) = (inner.store.sealing.clone(), inner.hooks.linter.clone());
-    Ok(tokio::task::spawn_blocking(move || {
+    Ok(spawn_blocking(move || {
         // The turn ends with the work, also if the caller has left before.
         let _turn = turn;
         work(Planned::of(plan, changes, &sealing, linter.as_deref())?)
@@ -64,6 +62,6 @@ pub async fn start<T: Send + 'static>(
 ///
 /// # Errors
 /// What is wrong with the changes, and the errors of the work.
-pub async fn finish<T>(work: JoinHandle<Result<T, Rejection>>) -> Result<T, Rejection> {
+pub async fn finish<T: 'static>(work: Blocking<Result<T, Rejection>>) -> Result<T, Rejection> {
     work.await.map_err(|_| Rejection::new(Code::Internal, "the check was interrupted"))?
 }

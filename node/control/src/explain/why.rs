@@ -31,6 +31,7 @@ use octelium_api::{
     control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
     team::Role,
 };
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_policy::OwnedRequest;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
@@ -154,7 +155,7 @@ async fn explain(
     let turn = inner.explanations.clone().acquire_owned().await.map_err(|_| stopped())?;
     inner.store.catch_up_views().await?;
     let world = World::present(&inner.store, reader);
-    let explaining = tokio::task::spawn_blocking(move || {
+    let explaining = spawn_blocking(move || {
         let _turn = turn;
         explain(&world)
     });

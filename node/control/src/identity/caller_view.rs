@@ -12,7 +12,7 @@ use octelium_actors::{
     subject::Resource,
 };
 use octelium_api::{Kind, core::session::status, name};
-use octelium_consensus::{State, Stored};
+use octelium_consensus::{State, Stored, spawn::spawn_blocking};
 use tonic::Status;
 
 use crate::{
@@ -101,6 +101,6 @@ impl Inner {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
         let _turn = self.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        tokio::task::spawn_blocking(work).await.map_err(|_| Status::unavailable("the list was interrupted"))
+        spawn_blocking(work).await.map_err(|_| Status::unavailable("the list was interrupted"))
     }
 }

@@ -28,6 +28,7 @@ use octelium_api::{
     network,
     user::{self, ConnectRequest, ConnectionState, connect_response::Event, connection_state},
 };
+use octelium_consensus::spawn::boxed;
 use octelium_policy::OwnedRequest;
 use octelium_tunnel::{Budget, Endpoint, Host, MOVES, MTU, PrivateKey, Tunnel, WireGuard};
 use parking_lot::{Mutex, RwLock};
@@ -270,7 +271,7 @@ pub(crate) async fn open(
         withdrawn,
     };
     #[allow(clippy::disallowed_methods, reason = "it ends with the call, and `TunnelTable::stopped` waits for it")]
-    tokio::spawn(watch.run());
+    tokio::spawn(boxed(watch.run()));
     Ok(Call::new(requests, received, options.carries_packets.then_some(tunnel), withdraw))
 }
 

@@ -23,7 +23,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header};
 use octelium_api::{Kind, Object, core::identity_provider::Spec, login, text};
-use octelium_consensus::{State, Stored};
+use octelium_consensus::{State, Stored, spawn::spawn_blocking};
 use octelium_tokens::{browser::derive, seal};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -226,7 +226,7 @@ impl Directory {
 
 /// Large bodies and lists take time, and Raft runs on the same threads.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T, Fault> + Send + 'static) -> Result<T, Fault> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Fault::unavailable("the call was interrupted"))?
+    spawn_blocking(work).await.map_err(|_| Fault::unavailable("the call was interrupted"))?
 }
 
 fn respond(status: StatusCode, body: &Value) -> Response<Bytes> {

@@ -26,7 +26,7 @@ use octelium_api::{
     },
     name, text,
 };
-use octelium_consensus::{State, Write, state::keyspace};
+use octelium_consensus::{State, Write, spawn::spawn_blocking, state::keyspace};
 use octelium_http::client::HttpClient;
 use octelium_login::{
     connect::{Issued, Server},
@@ -277,7 +277,7 @@ pub(crate) async fn list(
 ) -> Result<ListConnectionsResponse, Rejection> {
     inner.store.catch_up().await?;
     let inner = inner.clone();
-    let listing = tokio::task::spawn_blocking(move || {
+    let listing = spawn_blocking(move || {
         let state = inner.store.state();
         let keys = select(&state, &request.user, &request.service)?;
         let mut connections: Vec<_> =

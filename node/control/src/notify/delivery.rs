@@ -8,7 +8,7 @@ use std::{
 
 use http::StatusCode;
 use octelium_api::{Kind, backoff::Backoff, validate};
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, spawn::boxed};
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep},
@@ -42,7 +42,7 @@ pub async fn run(inner: &Arc<Inner>) {
         let state = inner.store.state();
         for uid in state.list(Kind::Notifier).map(|stored| stored.object.uid()) {
             if !running.contains_key(uid) && records::waiting(&state, uid) > 0 && !is_disabled(inner, &state, uid) {
-                running.insert(uid.to_owned(), tasks.spawn(drain(inner.clone(), uid.to_owned())));
+                running.insert(uid.to_owned(), tasks.spawn(boxed(drain(inner.clone(), uid.to_owned()))));
             }
         }
         drop(state);

@@ -21,6 +21,7 @@ use octelium_api::{
 use octelium_consensus::{
     State,
     question::{Question, Reply, Unanswered},
+    spawn::boxed,
 };
 use prost::Message as _;
 use tokio::{
@@ -98,7 +99,7 @@ async fn run(inner: &Arc<Inner>) {
             !task.is_finished()
         });
         for uid in due {
-            running.entry(uid.clone()).or_insert_with(|| tasks.spawn(deliver(inner.clone(), uid)));
+            running.entry(uid.clone()).or_insert_with(|| tasks.spawn(boxed(deliver(inner.clone(), uid))));
         }
         let is_idle = shared.borrow().role() == Role::Idle && store.state().count(Kind::Notifier) == 0;
         if is_idle && feed.changed().await.is_err() {

@@ -8,7 +8,7 @@ use octelium_api::{
     level::Level,
     name,
 };
-use octelium_consensus::{Write, state::keyspace::NOTIFIERS};
+use octelium_consensus::{Write, spawn::spawn_blocking, state::keyspace::NOTIFIERS};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -66,7 +66,7 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
         && !replica.knows_level(Level::MEMBERS)
         && Box::pin(replica.check_level(Level::MEMBERS)).await.is_err();
     let withheld: &[Type] = if is_mixed { &NEWER_TYPES } else { &[] };
-    let planning = tokio::task::spawn_blocking(move || (plan_all(&own, &reading, withheld, &mut taken), taken));
+    let planning = spawn_blocking(move || (plan_all(&own, &reading, withheld, &mut taken), taken));
     let planned = planning.await;
     count_if_panic(inner, &planned);
     let Ok((all, taken)) = planned else { return Ok(()) };

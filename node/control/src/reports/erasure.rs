@@ -7,6 +7,7 @@ use octelium_api::{Kind, control::EraseContentResponse, name};
 use octelium_consensus::{
     Member, Replica, Write,
     question::{Question, Reply, Unanswered},
+    spawn::spawn_blocking,
     state::erasures::{self, RECORDS_MAX},
 };
 use octelium_records::sealed;
@@ -89,7 +90,7 @@ async fn require_known(inner: &Arc<Inner>, user: &str) -> Result<(), Rejection> 
     let stops = || Rejection::new(Code::Unavailable, "the node stops");
     let turn = inner.listings.acquire().await.map_err(|_| stops())?;
     let (shared, name) = (inner.clone(), user.to_owned());
-    if tokio::task::spawn_blocking(move || is_in_state(&shared.store, &name)).await.map_err(|_| stops())? {
+    if spawn_blocking(move || is_in_state(&shared.store, &name)).await.map_err(|_| stops())? {
         return Ok(());
     }
     drop(turn);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use octelium_actors::Views;
 use octelium_api::control::{SummarizeUsageRequest, SummarizeUsageResponse};
-use octelium_consensus::{question::Question, state::usage::OTHER};
+use octelium_consensus::{question::Question, spawn::spawn_blocking, state::usage::OTHER};
 use tokio::{runtime::Handle, time::timeout};
 use tonic::Code;
 
@@ -102,7 +102,7 @@ async fn summarize(
         let first = query::date(state.usage().detailed_since());
         warnings.push(format!("to make room, usage before {first} has `{OTHER}` in place of some names"));
     }
-    let summing = tokio::task::spawn_blocking(move || {
+    let summing = spawn_blocking(move || {
         let _permit = permit;
         let endings = query.endings();
         let scan: summary::Scan<'_> = &|selection, visit| state.usage().scan_for(selection, &endings, visit);

@@ -12,7 +12,7 @@ use octelium_api::{
     control::{ApplyRequest, ApplyResponse, Change, Result as ChangeResult, change, result::Operation},
     meta::ObjectReference,
 };
-use octelium_consensus::{Expected, Outcome, State, Write, state::keyspace};
+use octelium_consensus::{Expected, Outcome, State, Write, spawn::spawn_blocking, state::keyspace};
 use octelium_tokens::seal;
 use prost::Message;
 use tonic::{Code, Status};
@@ -102,7 +102,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     // Checking thousands of documents takes time; other calls go on meanwhile.
     let linter = inner.hooks.linter.clone();
     let (nodes, age_max) = (store.replica.known_members().len(), store.views.age_max);
-    let checking = tokio::task::spawn_blocking(move || {
+    let checking = spawn_blocking(move || {
         let mut prepared = prepare(changes, now, linter.as_deref());
         for (change, file) in prepared.iter_mut().zip(files) {
             if let Ok(Prepared::Put(draft, _)) = change {
@@ -221,7 +221,7 @@ async fn plan_all(
 ) -> Result<(Vec<Id>, Proposal), Status> {
     inner.store.catch_up().await?;
     let (mut plan, prepared, sealing) = (inner.store.plan(actor), prepared.clone(), inner.store.sealing.clone());
-    let judging = tokio::task::spawn_blocking(move || {
+    let judging = spawn_blocking(move || {
         let ids = enter(&mut plan, prepared.iter())?;
         Ok::<_, Rejection>((ids, plan.into_proposal(&sealing)?))
     });

@@ -14,7 +14,7 @@ use octelium_api::{
     Kind,
     meta::{CommonListOptions, ListResponseMeta},
 };
-use octelium_consensus::{State, Stored};
+use octelium_consensus::{State, Stored, spawn::boxed};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -227,7 +227,7 @@ fn remove_oldest(lists: &mut Vec<OpenList>, among: impl Fn(&OpenList) -> bool) {
 /// Forgets lists that nobody goes on with, until there is none.
 fn forget_later(pages: Weak<Pages>) {
     #[allow(clippy::disallowed_methods, reason = "it ends with the last list, or with the control plane")]
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         loop {
             tokio::time::sleep(IDLE_MAX / 4).await;
             let Some(pages) = pages.upgrade() else { return };
@@ -238,5 +238,5 @@ fn forget_later(pages: Weak<Pages>) {
                 return;
             }
         }
-    });
+    }));
 }

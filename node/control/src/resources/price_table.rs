@@ -5,11 +5,10 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use octelium_actors::router::models::tables::{Error, Prices, Record};
 use octelium_api::control::{LoadPricesRequest, PriceChanges};
-use octelium_consensus::{Write, state::keyspace::PRICES};
+use octelium_consensus::{Write, spawn::spawn_blocking, state::keyspace::PRICES};
 use octelium_llm::model::{Source, Table, built_in};
 use octelium_tokens::seal;
 use prost::Message;
-use tokio::task::spawn_blocking;
 use tonic::Code;
 
 use crate::{

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use octelium_api::{Kind, Object, control::result::Operation, core::User, revision::manifests};
+use octelium_consensus::spawn::spawn_blocking;
 use tonic::Code;
 
 use crate::{
@@ -29,8 +30,7 @@ pub async fn resolve(inner: &Arc<Inner>, actor: &Actor, given: &str, path: &str)
     let stops = || Rejection::new(Code::Unavailable, "the node stops");
     let _turn = inner.listings.acquire().await.map_err(|_| stops())?;
     let (shared, address) = (inner.clone(), given.to_ascii_lowercase());
-    let deleted =
-        tokio::task::spawn_blocking(move || deleted_with(&shared.store, &address)).await.map_err(|_| stops())?;
+    let deleted = spawn_blocking(move || deleted_with(&shared.store, &address)).await.map_err(|_| stops())?;
     let name = only_user(deleted, given, path)?;
     if inner.store.state().by_name(Kind::User, &name).is_some() {
         let message =

@@ -11,6 +11,7 @@ use octelium_api::control::{
     control_service_server::ControlService,
 };
 use octelium_api::team::Role;
+use octelium_consensus::spawn::spawn_blocking;
 use tokio::{runtime::Handle, sync::mpsc};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
@@ -356,7 +357,7 @@ serve!(impl ControlService for ControlApi {
         let scope = scope::of(&actor(&request, SERVICE, "ListPrices")?, Role::Viewer);
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
         let inner = self.0.clone();
-        let listing = tokio::task::spawn_blocking(move || prices::list(&inner, &scope, request.get_ref()));
+        let listing = spawn_blocking(move || prices::list(&inner, &scope, request.get_ref()));
         Ok(Response::new(listing.await.map_err(|_| Status::unavailable("the node stops"))??))
     }
 
@@ -551,7 +552,7 @@ serve!(impl ControlService for ControlApi {
         let turn = self.0.backup_turn().await?;
         let (inner, runtime) = (self.0.clone(), Handle::current());
         let (sender, mut parts) = mpsc::channel(4);
-        tokio::task::spawn_blocking(move || {
+        spawn_blocking(move || {
             // One at a time, until the caller has taken it.
             let _turn = turn;
             let send = |part| runtime.block_on(sender.send_timeout(part, PART_WITHIN)).is_ok();

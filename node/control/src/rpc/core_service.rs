@@ -10,7 +10,7 @@ use octelium_api::{
     meta::{DeleteOptions, GetOptions, ObjectReference, OperationResult},
     name, status, task,
 };
-use octelium_consensus::{Expected, State, Stored};
+use octelium_consensus::{Expected, State, Stored, spawn::spawn_blocking};
 use prost::Message;
 use tonic::{Code, Request, Response, Status, metadata::MetadataMap};
 use uuid::Uuid;
@@ -170,7 +170,7 @@ impl CoreApi {
         self.name_by_uid(&actor, &mut object, mode);
         let (now, linter) = (store.now().system_time(), self.0.hooks.linter.clone());
         // Compiling expressions takes its time; other calls go on meanwhile.
-        let draft = tokio::task::spawn_blocking(move || Draft::new("", object, now).checked_by(linter.as_deref()))
+        let draft = spawn_blocking(move || Draft::new("", object, now).checked_by(linter.as_deref()))
             .await
             .map_err(|_| Status::unavailable("the check was interrupted"))?;
         let done = store.change(&actor, |plan| {

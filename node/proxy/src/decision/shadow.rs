@@ -17,6 +17,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use octelium_actors::{access::Reason, router::Route};
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use tokio::{sync::Notify, time::sleep};
 
@@ -27,7 +28,6 @@ use crate::{
     observe::access_log::AccessLog,
     respond::{Code, Rejection},
     share::{Holding, Owner, Pool},
-    task,
 };
 
 /// The most jobs of the process.
@@ -183,7 +183,7 @@ impl Shadows {
         }
         self.jobs.set(self.jobs.get() + 1);
         let (job, work) = (Job { shadows: self.clone(), holding }, Box::pin(work));
-        task::spawn_local(async move {
+        spawn_local(async move {
             let overdue = pin!(async {
                 job.shadows.ended().await;
                 sleep(GRACE).await;

@@ -14,6 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use octelium_actors::router::{self, Route};
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_http::{
     Body,
     memory::{Pressure, SMALL_BYTES_MAX},
@@ -26,7 +27,6 @@ use octelium_plugins::{
     compression::{self, Coding},
 };
 use octelium_policy::{Reads, Value};
-use tokio::runtime::Handle;
 
 pub(crate) use self::limit::limit;
 use super::{admission::AddressUsage, form_body, json_body};
@@ -35,7 +35,6 @@ use crate::{
     exchange::{self, Exchange},
     respond::{Code, Rejection},
     share::{self, Holding, Owner, Pool},
-    task,
     upstream::sigv4,
 };
 
@@ -458,7 +457,7 @@ pub async fn offload_work<T: Send + 'static>(
         return Ok(work());
     }
     let turn = (share::turn(owner).await, OFFLOADED.with(Arc::clone));
-    let working = task::spawn_blocking(&Handle::current(), move || {
+    let working = spawn_blocking(move || {
         let _turn = turn;
         work()
     });

@@ -5,6 +5,7 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderName, StatusCode};
 use octelium_actors::router::mcp::Server;
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::Headers;
 use octelium_mcp::{
     Change, Changes, Fault, Json, Kind, Link, Message, Method, edited, fault::METHOD_NOT_FOUND, headers, raw, translate,
@@ -16,10 +17,7 @@ use super::{
     client::Outgoing,
     reply::{Incoming, Reply, malformed},
 };
-use crate::{
-    respond::{Code, Rejection},
-    task,
-};
+use crate::respond::{Code, Rejection};
 
 /// The time limit for a message that needs no response.
 const TELL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -168,7 +166,7 @@ impl Client {
     pub(super) fn detach(self: Rc<Self>, work: impl AsyncFnOnce(&Rc<Self>) + 'static) {
         // When a worker stops, its requests are dropped outside of its runtime.
         if tokio::runtime::Handle::try_current().is_ok() {
-            task::spawn_local(async move { work(&self).await });
+            spawn_local(async move { work(&self).await });
         }
     }
 

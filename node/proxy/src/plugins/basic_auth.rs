@@ -8,7 +8,7 @@ use std::{
 
 use aws_lc_rs::{hmac, rand::SystemRandom};
 use octelium_api::{htpasswd, text};
-use octelium_consensus::Stored;
+use octelium_consensus::{Stored, spawn::spawn_blocking};
 use octelium_http::{
     Code, Rejection,
     occupancy::{Occupancy, WhenFull},
@@ -16,7 +16,6 @@ use octelium_http::{
 use octelium_plugins::basic_auth::Credentials;
 use octelium_policy::BoundedMap;
 use tokio::{
-    runtime::Handle,
     sync::Semaphore,
     time::{Instant, timeout_at},
 };
@@ -25,7 +24,6 @@ use zeroize::Zeroizing;
 use crate::{
     RouteContext,
     share::{self, Owner},
-    task,
 };
 
 const VERIFIED_MAX: usize = 4096;
@@ -93,7 +91,7 @@ pub(super) async fn check(
     let file = cx.proxy.forwarder.secrets.open(secret, stored).map_err(|_| unusable("can't be opened"))?;
     let password = hmac::sign(&KEY, &credentials.password);
     // The job holds the permits, since it goes on when the caller leaves.
-    let hashing = task::spawn_blocking(&Handle::current(), move || {
+    let hashing = spawn_blocking(move || {
         let (_thread, file) = (thread, Zeroizing::new(text::plain(file.to_vec())));
         (credentials.are_in(&String::from_utf8_lossy(&file)), turn)
     });

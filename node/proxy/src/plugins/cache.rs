@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_actors::router::{Access, EffectiveConfig, header_rules::Forwarded};
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::Response;
 use octelium_plugins::cache::{self, Environment, Revalidation};
 
@@ -13,7 +14,6 @@ use crate::{
     exchange::{Exchange, Outcome},
     pipeline,
     respond::{self, Rejection},
-    task,
     upstream::header_rules,
 };
 
@@ -81,7 +81,7 @@ pub(super) fn revalidate(host: &PluginHost<'_>, Revalidation { effects, rank, bo
         ..Exchange::child(host.request.copy(), host.caller.cloned())
     };
     exchange.guard = Some(proxy.in_flight.enter(&exchange, &route));
-    task::spawn_local(async move {
+    spawn_local(async move {
         let fetching = Box::pin(async {
             let cx = RouteContext { proxy: &proxy, route: &route, routes: &routes };
             let Some(mut response) = send(cx, &mut exchange, rank).await? else { return Ok(()) };

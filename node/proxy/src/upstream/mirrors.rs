@@ -13,6 +13,7 @@ use std::{
 };
 
 use octelium_actors::router::{EffectiveConfig, Route, Routes, UpstreamAuth};
+use octelium_consensus::spawn::spawn_local;
 use octelium_http::{
     Body, Headers, TimeLimit,
     occupancy::{Occupancy, WhenFull},
@@ -27,7 +28,6 @@ use crate::{
     respond::{self, Rejection},
     share::{Holding, Owner, Pool},
     tap::tap,
-    task,
 };
 
 /// A request with a larger body isn't copied.
@@ -196,7 +196,7 @@ impl Duplicate {
         self.exchange.request.declared_bytes = Some(body.len() as u64);
         self.exchange.request.body = Body::full(body);
         let limit = self.config.total_timeout.map_or(TIMEOUT_DEFAULT, TimeLimit::time).min(TIMEOUT_MAX);
-        task::spawn_local(async move {
+        spawn_local(async move {
             let sent = tokio::time::timeout(limit, Box::pin(self.send())).await;
             if let Err(rejection) = sent.unwrap_or_else(|_| Err(respond::late(self.config.total_timeout))) {
                 self.fail(&rejection);

@@ -12,7 +12,7 @@ use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 use http::HeaderValue;
 use moka::{policy::EvictionPolicy, sync::Cache};
 use octelium_actors::router::TokenClient;
-use octelium_consensus::Stored;
+use octelium_consensus::{Stored, spawn::spawn_local};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_http1::Pool;
 use octelium_policy::BoundedMap;
@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 use self::fetch::{FetchError, IssuedToken, TokenFetcher};
 pub use self::workload::Workload;
 use super::{forward::connect::Dialer, outbound::Outbound, sigv4::AccessKey};
-use crate::{random::Random, task};
+use crate::random::Random;
 
 /// The pause after a server gave no token, or one that the upstream refuses. Each further failure doubles it.
 const PAUSE_FIRST: Duration = Duration::from_secs(3);
@@ -176,7 +176,7 @@ impl UpstreamTokens {
     fn fetch(&self, entry: &Arc<CacheEntry>, client: &Arc<TokenClient>, secret: Secret) {
         let fetching = Fetch { entry: entry.clone(), chance: self.random.next(), result: None };
         let (fetcher, client, cache) = (self.fetcher.clone(), client.clone(), self.cache.clone());
-        task::spawn_local(async move {
+        spawn_local(async move {
             let in_body = fetching.entry.0.borrow().in_body;
             let began = Instant::now();
             let result = match secret {

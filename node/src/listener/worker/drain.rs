@@ -2,11 +2,11 @@
 
 use std::{any::Any, rc::Rc, time::Duration};
 
+use octelium_consensus::spawn::spawn_local;
 use octelium_http1::IN_FLIGHT_GRACE;
 use octelium_proxy::inbound::downstream::Downstream;
 use tokio::{
     net::{TcpListener, TcpStream},
-    task::spawn_local,
     time::{sleep, timeout},
 };
 

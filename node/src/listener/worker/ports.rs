@@ -2,12 +2,13 @@
 
 use std::{panic::resume_unwind, pin::pin, rc::Rc};
 
+use octelium_consensus::spawn::{boxed_local, spawn_local};
 use octelium_http1::Drain;
 use octelium_proxy::{shutdown::Phase, upstream::forward::tcp};
 use tokio::{
     net::TcpListener,
     sync::mpsc,
-    task::{JoinError, JoinSet, spawn_local},
+    task::{JoinError, JoinSet},
     time::sleep,
 };
 
@@ -43,7 +44,7 @@ pub(super) async fn serve(server: Rc<Server>, mut opened: mpsc::Receiver<OpenPor
     loop {
         tokio::select! {
             biased;
-            Some(port) = opened.recv() => drop(ports.spawn_local(accept(server.clone(), port))),
+            Some(port) = opened.recv() => drop(ports.spawn_local(boxed_local(accept(server.clone(), port)))),
             Some(ended) = ports.join_next() => pass_on_panic(ended),
             () = &mut draining => break,
         }

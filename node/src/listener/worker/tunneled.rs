@@ -3,12 +3,10 @@
 use std::{cell::OnceCell, future::pending, rc::Rc, sync::Arc, time::Duration};
 
 use octelium_actors::sessions::Listener;
+use octelium_consensus::spawn::spawn_local;
 use octelium_http1::{Drain, IN_FLIGHT_GRACE};
 use octelium_proxy::{Connection, exchange::Peer};
-use tokio::{
-    task::spawn_local,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{ConnectionGuard, Rewind, Server, serve_plain};
 use crate::tunnel::{Work, WorkerPart, host::Private};

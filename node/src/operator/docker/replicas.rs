@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use octelium_api::{backoff::Backoff, container::Status};
+use octelium_consensus::spawn::boxed;
 use octelium_control::{
     Control,
     containers::{SecretValues, Workload},
@@ -230,12 +231,12 @@ impl Replicas {
         for (id, replica) in &self.replicas {
             if replica.retired.is_some_and(|since| since.elapsed() >= DRAIN || !replica.listed.is_running()) {
                 let (engine, id) = (self.engine.clone(), id.clone());
-                self.removing.spawn(async move {
+                self.removing.spawn(boxed(async move {
                     if let Err(error) = engine.remove(&id).await {
                         tracing::warn!(id, error = format!("{error:#}"), "a container can't be removed now");
                         tokio::time::sleep(DRAIN).await;
                     }
-                });
+                }));
             }
         }
     }

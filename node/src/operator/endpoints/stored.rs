@@ -9,12 +9,12 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_k8s::endpoints::{self, Change};
 use octelium_proxy::upstream::forward::kubernetes::{self, Services};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 

@@ -22,6 +22,7 @@ use octelium_actors::{
     router::{Routes, Scheme, Tls, Upstream},
     view::View,
 };
+use octelium_consensus::spawn::boxed_local;
 use octelium_http1::Connect;
 use octelium_proxy::upstream::{
     forward::{
@@ -159,11 +160,11 @@ impl Client {
             let mut builder = h2::client::Builder::new();
             builder.enable_push(false).max_header_list_size(RESPONSE_BYTES_MAX as u32);
             let (sender, connection) = builder.handshake(io).await?;
-            driver.spawn_local(async { drop(connection.await) });
+            driver.spawn_local(boxed_local(async { drop(connection.await) }));
             Sender::Grpc(sender)
         } else {
             let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-            driver.spawn_local(async { drop(connection.await) });
+            driver.spawn_local(boxed_local(async { drop(connection.await) }));
             Sender::Http(sender)
         };
         Ok(Connection { sender, driver, opened: Instant::now() })

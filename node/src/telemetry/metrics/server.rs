@@ -7,6 +7,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use octelium_consensus::spawn::boxed;
 use octelium_telemetry::metrics::prometheus::{self, Format};
 use tokio::{
     net::TcpListener,
@@ -105,7 +106,7 @@ async fn accept(
                 {
                     oldest.abort();
                 }
-                places.push_back(connections.spawn(async move {
+                places.push_back(connections.spawn(boxed(async move {
                     let _open = open;
                     let service = service_fn(|request| {
                         std::future::ready(Ok::<_, Infallible>(answer(metrics.get(), &startup, &request)))
@@ -119,7 +120,7 @@ async fn accept(
                     if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, serving).await {
                         tracing::debug!(%error, "a connection for metrics ended early");
                     }
-                }));
+                })));
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection for metrics can't be accepted");

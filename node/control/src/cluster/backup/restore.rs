@@ -15,6 +15,7 @@ use octelium_api::{
 };
 use octelium_consensus::{
     Stored, Write,
+    spawn::spawn_blocking,
     state::{TOKEN_KEY_PREFIX, keyspace},
 };
 use octelium_tokens::{KEY_BYTES, key_id, seal};
@@ -112,7 +113,7 @@ impl Upload {
         };
         // Stretching the passphrase, opening and compiling take their time; other calls go on meanwhile.
         let (sender, mut receiver) = mpsc::channel(4);
-        let reading = tokio::task::spawn_blocking({
+        let reading = spawn_blocking({
             let inner = inner.clone();
             move || Contents::read(&inner, origin, passphrase, std::iter::from_fn(|| receiver.blocking_recv().map(Ok)))
         });
@@ -161,8 +162,7 @@ impl Control {
             let mut part = Vec::new();
             (&file).take(PART_BYTES).read_to_end(&mut part).map(|length| (length > 0).then_some(part)).transpose()
         });
-        let reading =
-            tokio::task::spawn_blocking(move || Contents::read(&inner, Origin::SameDomain, passphrase, parts));
+        let reading = spawn_blocking(move || Contents::read(&inner, Origin::SameDomain, passphrase, parts));
         let contents = reading.await.map_err(|_| Status::unavailable("the check was interrupted"))??;
         let upload =
             Upload { contents, dry_run: false, prune: false, allows_lockout: true, administrator: String::new() };
@@ -335,7 +335,7 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     check_no_rotation(&inner.store.state())?;
     let (opening, planner) = (inner.clone(), actor.clone());
     // Validating a large backup takes time; other calls go on meanwhile.
-    let checked = tokio::task::spawn_blocking(move || {
+    let checked = spawn_blocking(move || {
         let mut whole = opening.store.plan(&planner);
         let steps = match is_move {
             true => quickstart::convert(&mut contents, &whole, &opening.store.domain, &administrator)?,

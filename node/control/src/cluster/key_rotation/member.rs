@@ -9,6 +9,7 @@ use octelium_api::control::rotation::{Pending, Step};
 use octelium_consensus::{
     Error, Level, Member, SealingKey, State,
     question::{Question, Reply, Unanswered},
+    spawn::spawn_blocking,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -75,7 +76,7 @@ async fn do_step(inner: &Inner, authorities: &Arc<dyn Authorities>, state: Arc<S
     let record = record.ok_or("it lacks the sealing key: take it out with `octeliumctl delete node`")?;
     drop(state);
     let (step, sealing, authorities) = (record.step(), store.sealing.clone(), authorities.clone());
-    let storing = tokio::task::spawn_blocking(move || {
+    let storing = spawn_blocking(move || {
         if let Some(id) = record.sealing_key.filter(|_| step > Step::Distribute) {
             sealing.switch_to(id, false).map_err(|error| unwritable(&error))?;
             if step == Step::Retire {

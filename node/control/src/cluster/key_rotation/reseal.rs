@@ -6,6 +6,7 @@ use octelium_api::Kind;
 use octelium_consensus::{
     Place, SealingKey, State, Write,
     seal::{head, sealed_by},
+    spawn::spawn_blocking,
 };
 use octelium_tokens::seal;
 
@@ -31,7 +32,7 @@ pub async fn run(inner: &Inner, record: &Record) -> Result<(), Rejection> {
     let (store, actor) = (&inner.store, cluster());
     let (state, own) = (store.state(), record.clone());
     let listing = move || left(&state, &own).map(|(place, sealed)| (place, sealed.len())).collect::<Vec<_>>();
-    let all = tokio::task::spawn_blocking(listing).await.map_err(super::failed)?;
+    let all = spawn_blocking(listing).await.map_err(super::failed)?;
     let mut rest = all.as_slice();
     while !rest.is_empty() {
         let mut bytes = 0;

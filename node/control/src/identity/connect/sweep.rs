@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use octelium_actors::sessions::{Connection, ConnectionId};
 use octelium_api::core::session::status::last_connection::Reason;
+use octelium_consensus::spawn::boxed;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{TunnelTable, report::Change};
@@ -36,7 +37,7 @@ pub(super) async fn run(inner: Arc<Inner>, table: Arc<TunnelTable>) {
         let mut closing = JoinSet::new();
         for (&id, _) in since.iter().filter(|(_, since)| now >= **since + GRACE) {
             let table = table.clone();
-            closing.spawn(async move { table.reports.write(id, Change::Close(Reason::Lost)).await });
+            closing.spawn(boxed(async move { table.reports.write(id, Change::Close(Reason::Lost)).await }));
         }
         // What fails is found again.
         closing.join_all().await;

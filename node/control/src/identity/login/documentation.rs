@@ -10,6 +10,7 @@ use octelium_actors::{
     router::Access,
     sessions::{SessionEntry, gate},
 };
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_openapi::{Document, Operation};
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -101,7 +102,7 @@ impl Logins {
         let turn = turn.map_err(|_| Reason::Unavailable.because("other requests for documentation take too long"))?;
         let (logins, view) = (self.clone(), CallerView::of(&self.0, session.clone()));
         // The thread has the turn and the place, because it goes on when the caller leaves.
-        let working = tokio::task::spawn_blocking(move || {
+        let working = spawn_blocking(move || {
             let _turn = turn;
             let found = logins.documented(&view, &service);
             let found =

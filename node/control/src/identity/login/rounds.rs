@@ -11,7 +11,7 @@ use std::{
 
 use octelium_actors::login::offered;
 use octelium_api::{Kind, Object};
-use octelium_consensus::{State, Write, state::keyspace};
+use octelium_consensus::{State, Write, spawn::boxed, state::keyspace};
 use octelium_login::jwt::SKEW_SECONDS;
 use octelium_tokens::{browser::random, seal};
 use tokio::{
@@ -86,7 +86,9 @@ impl Logins {
             }
             for stored in self.0.store.state().list(Kind::IdentityProvider).filter(|it| offered(it).is_some()) {
                 let uid = stored.object.uid();
-                running.entry(uid.to_owned()).or_insert_with(|| tasks.spawn(Rounds::new(self.clone(), uid).run()));
+                running
+                    .entry(uid.to_owned())
+                    .or_insert_with(|| tasks.spawn(boxed(Rounds::new(self.clone(), uid).run())));
             }
         }
     }

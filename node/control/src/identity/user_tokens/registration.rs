@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use octelium_actors::router::user_token::UserClient;
 use octelium_api::Kind;
-use octelium_consensus::{State, Stored, Write, seal::head, state::keyspace::REGISTRATIONS};
+use octelium_consensus::{State, Stored, Write, seal::head, spawn::boxed, state::keyspace::REGISTRATIONS};
 use octelium_login::{
     reach::Reach,
     registration::{Credentials, Endpoint, SCOPES_MAX},
@@ -213,10 +213,10 @@ impl Logins {
                         clippy::disallowed_methods,
                         reason = "it must outlive its caller; `turn` bounds how many run"
                     )]
-                    let registering = tokio::spawn(async move {
+                    let registering = tokio::spawn(boxed(async move {
                         let _turn = turn;
                         Box::pin(logins.register_client(&need)).await
-                    });
+                    }));
                     if let Some(credentials) =
                         registering.await.map_err(|error| Reason::Unavailable.because(error))??
                     {

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_actors::router::user_token::Wanted;
-use octelium_consensus::Write;
+use octelium_consensus::{Write, spawn::boxed};
 use octelium_login::{
     connect::{self, Issued},
     oauth::{Grant, ProviderError},
@@ -120,10 +120,10 @@ impl Control {
                         clippy::disallowed_methods,
                         reason = "it must outlive its caller; `turns` bound how many run"
                     )]
-                    let renewing = tokio::spawn(async move {
+                    let renewing = tokio::spawn(boxed(async move {
                         let _turns = turns;
                         Box::pin(renew(&inner, &wanted, &name)).await.transpose()
-                    });
+                    }));
                     match renewing.await.map_err(|error| error.to_string())? {
                         Some(Err(_)) if self.inner.store.is_quorum_lost() => {}
                         Some(answer) => return answer,

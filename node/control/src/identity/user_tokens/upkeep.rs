@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use octelium_actors::router::user_token::{Name, PREFIX, UserClient};
 use octelium_api::Kind;
-use octelium_consensus::{State, Write};
+use octelium_consensus::{State, Write, spawn::spawn_blocking};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -46,7 +46,7 @@ impl Control {
                     let began = Instant::now();
                     let searcher = inner.clone();
                     let searching = move || (orphans(&state), registration::unused(&searcher, &state));
-                    let (orphans, unused) = tokio::task::spawn_blocking(searching).await.unwrap_or_default();
+                    let (orphans, unused) = spawn_blocking(searching).await.unwrap_or_default();
                     // However often Users change, the searches take a twentieth of a core.
                     pause += 20 * began.elapsed();
                     searched = end_all(inner, &actor, &[], orphans).await.ok().map(|_| (owners, began));

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use octelium_consensus::spawn::spawn_blocking;
+use tokio::{sync::watch, time::sleep};
 
 use super::{
     decode, encode,

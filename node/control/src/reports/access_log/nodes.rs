@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use octelium_consensus::{
     Member,
     question::{Outcome, Question, Request, Unanswered},
+    spawn::spawn_blocking,
 };
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
@@ -170,7 +171,7 @@ async fn ask_one(inner: &Inner, member: &Member, request: &Request<'_>) -> Outco
 
 /// Works on the answers on a thread that may block.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Rejection> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))
+    spawn_blocking(work).await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))
 }
 
 pub fn distinct(mut warnings: Vec<String>) -> Vec<String> {

@@ -9,16 +9,14 @@ use std::{
 
 use octelium_actors::last_uses::Right;
 use octelium_api::Kind;
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_records::{
     last_uses::Observed,
     reserve::Reserve,
     versioned::{self, Error},
 };
 use parking_lot::Mutex;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::KEPT_SECONDS;

@@ -8,13 +8,14 @@ use std::{
 };
 
 use octelium_actors::traffic::{STEP, Step, Traffic};
+use octelium_consensus::spawn::spawn_blocking;
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::{
     reserve::Reserve,
     statistics::{PENDING_BYTES_MAX, Store, Tier},
 };
 use parking_lot::Mutex;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 
 use crate::{Control, change::clock::Clock};
 

@@ -9,7 +9,7 @@ use octelium_api::{
     revision::manifests,
     team::{self, Role},
 };
-use octelium_consensus::{SealingKey, State};
+use octelium_consensus::{SealingKey, State, spawn::spawn_blocking};
 use prost::Message;
 use tonic::Code;
 
@@ -258,7 +258,7 @@ pub async fn reading<T: Send + 'static>(
     inner.store.catch_up().await?;
     let _turn = inner.listings.acquire().await.map_err(|_| interrupted())?;
     let (shared, rights) = (inner.clone(), actor.rights());
-    let reading = tokio::task::spawn_blocking(move || read(&shared.store, &rights));
+    let reading = spawn_blocking(move || read(&shared.store, &rights));
     reading.await.map_err(|_| interrupted())?
 }
 

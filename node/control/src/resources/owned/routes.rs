@@ -17,7 +17,7 @@ use octelium_api::{
     meta::Metadata,
     name::{self, ROUTES_NAMESPACE},
 };
-use octelium_consensus::{State, Stored, state::Term};
+use octelium_consensus::{State, Stored, spawn::spawn_blocking, state::Term};
 
 use self::checker::Checker;
 use super::{BATCH_BYTES_MAX, BATCH_MAX, Refusal, SEPARATOR, TEAM_BATCH_MAX, refusal};
@@ -221,7 +221,7 @@ impl Control {
 
     async fn change_sets(&self, team: Option<String>, sets: Vec<Set>) -> Result<Vec<Result<(), Refusal>>, Refusal> {
         let inner = self.inner.clone();
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = spawn_blocking(move || {
             let state = inner.store.state();
             let checker = Checker::new(&inner.store, &state, team.as_deref())?;
             let all = octelium_policy::compile_each(&sets, |set| Pending::new(set, &checker, &state));

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use octelium_consensus::{Freshness, Member, Replica};
+use octelium_consensus::{Freshness, Member, Replica, spawn::spawn_blocking_on};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::sealed::{self, Hash, hash};
 use parking_lot::Mutex;
@@ -19,7 +19,6 @@ use super::{
     store::{Clock, Store},
     wire::{Record, Reply, Request},
 };
-use crate::task;
 
 /// How many other nodes get a copy.
 pub(super) const COPIES: usize = 2;
@@ -272,7 +271,7 @@ impl Conversations {
     ) -> Option<T> {
         let permit = self.own_threads.of(&owner).clone().acquire_owned().await.ok()?;
         let store = self.store.clone();
-        let working = task::spawn_blocking(&self.runtime, move || {
+        let working = spawn_blocking_on(&self.runtime, move || {
             let _permit = permit;
             work(&store)
         });

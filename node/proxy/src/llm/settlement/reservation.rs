@@ -11,6 +11,7 @@ use octelium_actors::{
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
 use octelium_consensus::{
     State, Write,
+    spawn::spawn_local,
     state::{
         budgets::{Booking, Posting, Step},
         keyspace::PENDING_BATCHES,
@@ -37,7 +38,6 @@ use crate::{
     },
     plugins,
     respond::{Code, Rejection},
-    task,
 };
 
 /// The pause before spare is recalled again, or a write is repeated.
@@ -264,7 +264,7 @@ impl Reservation {
             self.holds.drain(..).for_each(|hold| hold.settle(0));
         }
         let (proxy, key, began) = (self.proxy.clone(), mem::take(&mut self.key), Instant::now());
-        task::spawn_local(async move {
+        spawn_local(async move {
             let plan = |state: &State| ending.writes(&proxy, state, &key);
             while proxy.records.change(plan).await.is_err() && began.elapsed() < CREATION_TIMEOUT {
                 sleep(AGAIN_AFTER).await;

@@ -2,13 +2,13 @@
 
 use std::{cell::RefCell, collections::HashMap, io, net::SocketAddr, rc::Rc, time::Duration};
 
+use octelium_consensus::spawn::spawn_local;
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{buffers, tcp};
-use crate::task;
 
 /// The pause before each probe of an avoided address, and the probe's timeout.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
@@ -65,7 +65,7 @@ impl Addresses {
             };
             *wanted_at = Instant::now();
             if !std::mem::replace(has_probe, true) {
-                task::spawn_local(self.clone().probe(*address, *probe_at));
+                spawn_local(self.clone().probe(*address, *probe_at));
             }
         }
         usable.sort_unstable();

@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use octelium_actors::issuers::{Issuer, SigningKey};
 use octelium_api::{Kind, Object, task};
-use octelium_consensus::Stored;
+use octelium_consensus::{Stored, spawn::boxed};
 use octelium_login::issuer::Signer;
 use tokio::{
     task::{AbortHandle, JoinSet},
@@ -88,7 +88,7 @@ impl Logins {
                 running.entry(issuer.object().uid().to_owned()).or_insert_with(|| {
                     let watch =
                         Watch { logins: self.clone(), issuer: issuer.clone(), compared: None, has_sessions: false };
-                    (issuer.clone(), tasks.spawn(watch.run()))
+                    (issuer.clone(), tasks.spawn(boxed(watch.run())))
                 });
             }
             views.changed().await;

@@ -8,7 +8,7 @@ use octelium_api::{
     level::Level,
     route,
 };
-use octelium_consensus::{Error, State};
+use octelium_consensus::{Error, State, spawn::spawn_blocking};
 
 use super::{Checker, Form, Pending, Refusal};
 use crate::change::{draft::Draft, store::Store, upgrade};
@@ -28,7 +28,7 @@ pub(super) async fn hold_back(
         Err(Error::Members { reason }) => reason,
         Err(error) => return Err(Refusal::Unavailable(error.to_string())),
     };
-    let holding = tokio::task::spawn_blocking(move || {
+    let holding = spawn_blocking(move || {
         for set in &mut sets {
             let Some(feature) = new_feature(set, &state) else { continue };
             let refusal = Refusal::Unavailable(format!("{reason}; upgrade all nodes before you use {feature}"));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Method, StatusCode};
 use octelium_actors::stored::Pending;
+use octelium_consensus::spawn::spawn_local;
 use octelium_llm::{Endpoint, Reading, json::Json};
 use percent_encoding::utf8_percent_encode;
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use super::{Batch, Error, FAILURES_MIN, Poller, Provider, Tally, age, lost};
 use crate::{
     Proxy,
     llm::{settlement::provider::TIMEOUT, stored::routes::ESCAPED},
-    task,
 };
 
 /// A response has its images in it.
@@ -28,7 +28,7 @@ pub(in crate::llm) fn charge_response(proxy: Rc<Proxy>, key: String, reading: Re
         let pending = poller.refresh(&key)?;
         poller.charge(poller.provider.as_ref()?, &pending, reading).await.ok()
     };
-    task::spawn_local(charging.map(drop));
+    spawn_local(charging.map(drop));
 }
 
 fn has_ended(response: &[u8]) -> bool {
