@@ -49,7 +49,7 @@ enum Command {
 ///
 /// # Errors
 /// What was refused or failed.
-pub async fn run() -> anyhow::Result<()> {
+pub(crate) async fn run() -> anyhow::Result<()> {
     let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| tips::revise(error).exit());
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let mut cluster = Cluster::new(Settings::resolve(&arguments.cluster.flags())?)?;

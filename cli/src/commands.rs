@@ -308,7 +308,7 @@ pub fn parse() -> Arguments {
 ///
 /// # Errors
 /// If any part of it failed or was refused.
-pub async fn run(arguments: Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let done = dispatch(&arguments).await;
     done.map_err(|error| match &arguments.command {
         Command::Diff(_) => exit::apart_from_one(error, "cannot compare"),

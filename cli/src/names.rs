@@ -25,7 +25,7 @@ const NAMES_MAX: u32 = 1_000;
 ///
 /// # Errors
 /// An [`rpc::Error`].
-pub async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
+pub(crate) async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
     let found = Box::pin(cluster.core(async |core| kinds::get(core, kind, name).await)).await;
     match (found, kind, name::split_service(name)) {
         (Err(error), Kind::Service, (host, name::DEFAULT_NAMESPACE)) if exit::of(&error) == Exit::NotFound => {
@@ -40,7 +40,7 @@ pub async fn get(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Resul
 ///
 /// # Errors
 /// An [`rpc::Error`].
-pub async fn find(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
+pub(crate) async fn find(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Object> {
     match Box::pin(get(cluster, kind, name)).await {
         Ok(object) => Ok(object),
         Err(error) => Err(Box::pin(with_hint(cluster, kind, name, error)).await),
@@ -51,7 +51,7 @@ pub async fn find(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Resu
 ///
 /// # Errors
 /// An [`rpc::Error`].
-pub async fn user(cluster: &mut Cluster, given: &str) -> anyhow::Result<String> {
+pub(crate) async fn user(cluster: &mut Cluster, given: &str) -> anyhow::Result<String> {
     if !name::is_address(given) {
         return Ok(given.to_owned());
     }
@@ -62,7 +62,7 @@ pub async fn user(cluster: &mut Cluster, given: &str) -> anyhow::Result<String> 
 ///
 /// # Errors
 /// Any other [`rpc::Error`].
-pub async fn find_all(
+pub(crate) async fn find_all(
     cluster: &mut Cluster,
     kind: Kind,
     ids: &[Id],
@@ -81,7 +81,7 @@ pub async fn find_all(
 }
 
 /// Adds a "did you mean" hint to a "not found" error.
-pub async fn with_hint(cluster: &mut Cluster, kind: Kind, name: &str, error: anyhow::Error) -> anyhow::Error {
+pub(crate) async fn with_hint(cluster: &mut Cluster, kind: Kind, name: &str, error: anyhow::Error) -> anyhow::Error {
     let code = error.downcast_ref::<rpc::Error>().map(rpc::Error::code);
     if code != Some(Code::NotFound) || kind == Kind::ClusterConfig {
         return error;
@@ -96,7 +96,7 @@ pub async fn with_hint(cluster: &mut Cluster, kind: Kind, name: &str, error: any
 }
 
 /// Whether this Namespace is a team's, if the cluster says so soon. No Session is started or renewed for it.
-pub async fn is_team(flags: &ClusterFlags, namespace: Option<&str>) -> Option<bool> {
+pub(crate) async fn is_team(flags: &ClusterFlags, namespace: Option<&str>) -> Option<bool> {
     let namespace = namespace?;
     let mut cluster = Cluster::new(Settings::resolve(flags).ok()?).ok()?;
     if !cluster.settle_for_what_is_here().ok()? {
@@ -107,7 +107,7 @@ pub async fn is_team(flags: &ClusterFlags, namespace: Option<&str>) -> Option<bo
 }
 
 /// The Service that an import will replace, if there is a Session and the cluster has one of this name.
-pub async fn current_service(flags: &ClusterFlags, name: Option<&str>) -> Option<Object> {
+pub(crate) async fn current_service(flags: &ClusterFlags, name: Option<&str>) -> Option<Object> {
     let (name, settings) = (kinds::full_name(Kind::Service, name?), Settings::resolve(flags).ok()?);
     let is_logged_in =
         crate::state::peek(&settings.home).is_ok_and(|state| state.domain_map.contains_key(&settings.domain));

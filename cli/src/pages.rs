@@ -27,7 +27,7 @@ pub type Listing = (Kind, Option<Vec<Object>>);
 ///
 /// # Errors
 /// An [`rpc::Error`].
-pub async fn fetch(
+pub(crate) async fn fetch(
     cluster: &mut Cluster,
     kind: Kind,
     common: CommonListOptions,
@@ -40,7 +40,7 @@ pub async fn fetch(
 ///
 /// # Errors
 /// An [`rpc::Error`], or that the resources change too fast.
-pub async fn all(
+pub(crate) async fn all(
     cluster: &mut Cluster,
     kind: Kind,
     common: CommonListOptions,
@@ -58,7 +58,7 @@ pub async fn all(
 ///
 /// # Errors
 /// An [`rpc::Error`], or that the resources change too fast.
-pub async fn every(cluster: &mut Cluster, kinds: &[Kind], say: impl Fn(Kind)) -> anyhow::Result<Vec<Listing>> {
+pub(crate) async fn every(cluster: &mut Cluster, kinds: &[Kind], say: impl Fn(Kind)) -> anyhow::Result<Vec<Listing>> {
     for _ in 0..ATTEMPTS {
         if let Some(found) = every_at_once(cluster, kinds, &say).await? {
             return Ok(found);

@@ -606,7 +606,7 @@ impl Cluster {
 ///
 /// # Errors
 /// If the server doesn't confirm in time.
-pub async fn end(channel: Channel, refresh_token: &str) -> Result<(), Status> {
+pub(crate) async fn end(channel: Channel, refresh_token: &str) -> Result<(), Status> {
     let mut request = with_refresh_token(LogoutRequest {}, refresh_token)?;
     request.set_timeout(LOGOUT_TIMEOUT);
     match tokio::time::timeout(LOGOUT_TIMEOUT, AuthClient::with_interceptor(channel, Caller::default()).logout(request))

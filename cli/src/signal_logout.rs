@@ -43,7 +43,7 @@ impl SignalLogout {
 }
 
 /// Waits for a signal that ends the process. Returns the exit code that shells use for it.
-pub async fn signalled(handles_interrupts: bool) -> i32 {
+pub(crate) async fn signalled(handles_interrupts: bool) -> i32 {
     let interrupted = async {
         // If no handler can be registered, the signal ends the process as usual.
         if handles_interrupts || tokio::signal::ctrl_c().await.is_err() {

@@ -100,7 +100,7 @@ pub struct LockedState {
 ///
 /// # Errors
 /// If another process holds it for too long, or it can't be read.
-pub async fn lock(home: &Home) -> anyhow::Result<LockedState> {
+pub(crate) async fn lock(home: &Home) -> anyhow::Result<LockedState> {
     let Home::Directory(directory) = home else {
         return Ok(LockedState { home: Home::Memory, state: State::default(), _lock: None });
     };

@@ -415,7 +415,7 @@ pub async fn recover(data_dir: &Path) -> Result<Recovered> {
 }
 
 /// Hands over leadership before this node stops, if another node can take it.
-pub async fn step_down(replica: &Replica) {
+pub(crate) async fn step_down(replica: &Replica) {
     if replica.known_members().iter().filter(|member| member.is_voter).count() < 2 {
         return;
     }

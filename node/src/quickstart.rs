@@ -118,7 +118,11 @@ struct Client {
 ///
 /// # Errors
 /// What can't be started or applied.
-pub async fn run(mut options: Options) -> Result<Vec<Node>> {
+pub fn run(options: Options) -> impl Future<Output = Result<Vec<Node>>> {
+    octelium_consensus::spawn::boxed_local(start_and_explain(options))
+}
+
+async fn start_and_explain(mut options: Options) -> Result<Vec<Node>> {
     options.nodes = options.nodes.max(nodes_in(&options.data_dir));
     options.ai |= options.ai_url.is_some();
     let upstream = upstream::start(&token()?).context("starting the demo upstream")?;

@@ -105,7 +105,7 @@ pub(super) fn full_name(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// What another attempt wouldn't change: a port that is taken, a refusal, no way to log in.
-pub async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: Arguments) -> anyhow::Result<()> {
     cluster.stay(match arguments.auth_token.as_deref() {
         Some("-") => Some(login::read_token()?),
         token => token.map(|token| token.trim().to_owned()),

@@ -65,7 +65,7 @@ pub struct Link {
 ///
 /// # Errors
 /// Why there is no tunnel, or none any more.
-pub async fn run(
+pub(crate) async fn run(
     mut user: User,
     domain: &str,
     arguments: &Arguments,

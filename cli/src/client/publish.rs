@@ -66,7 +66,7 @@ impl Published {
 ///
 /// # Errors
 /// If a port can't be had.
-pub async fn listen(
+pub(crate) async fn listen(
     all: &[Published],
     links: &watch::Receiver<Option<Link>>,
     stopping: &watch::Sender<bool>,

@@ -91,7 +91,7 @@ impl DryRun {
 ///
 /// # Errors
 /// If the server is unreachable or refuses the change. Nothing is changed if it refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Document>) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Document>) -> anyhow::Result<()> {
     crate::trace::begin();
     let dry_run = arguments.dry_run.is_set();
     if documents.is_empty() {
@@ -174,7 +174,7 @@ pub fn changes(documents: &[Document], pruned: &[Object]) -> anyhow::Result<(Vec
 ///
 /// # Errors
 /// If the server is unreachable or refuses the change. Violations are printed with their positions.
-pub async fn submit(
+pub(crate) async fn submit(
     cluster: &mut Cluster,
     request: ApplyRequest,
     documents: &[Document],

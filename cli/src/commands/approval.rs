@@ -103,7 +103,7 @@ pub fn parse_id(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// If there is no such approval, the Session can't decide it, or the person says no.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let out = arguments.out;
     let view = View { out: out.map(Out::Document), no_headers: false };
     match &arguments.command {
@@ -119,7 +119,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// If there is no such approval, or the server refuses.
-pub async fn get(cluster: &mut Cluster, Get { id, all, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { id, all, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let Some(id) = id else { return list(cluster, *all, view, verb).await };
     let approval = find(cluster, id).await?;
     let (rows, document) = (vec![row(&approval, verb)], manifest::message_to_json(&approval));
@@ -130,7 +130,7 @@ pub async fn get(cluster: &mut Cluster, Get { id, all, view }: &Get, verb: Verb)
 ///
 /// # Errors
 /// As [`run`].
-pub async fn approve(cluster: &mut Cluster, id: &str, yes: bool, out: Option<Format>) -> anyhow::Result<()> {
+pub(crate) async fn approve(cluster: &mut Cluster, id: &str, yes: bool, out: Option<Format>) -> anyhow::Result<()> {
     let approval = find(cluster, id).await?;
     confirm(&approval, yes, out.is_none())?;
     let request = DecideApprovalRequest { id: approval.id, decision: Decision::Approve.into(), reason: String::new() };
@@ -141,7 +141,12 @@ pub async fn approve(cluster: &mut Cluster, id: &str, yes: bool, out: Option<For
 ///
 /// # Errors
 /// As [`run`].
-pub async fn reject(cluster: &mut Cluster, id: &str, reason: Option<&str>, out: Option<Format>) -> anyhow::Result<()> {
+pub(crate) async fn reject(
+    cluster: &mut Cluster,
+    id: &str,
+    reason: Option<&str>,
+    out: Option<Format>,
+) -> anyhow::Result<()> {
     let (id, reason) = (find(cluster, id).await?.id, reason.unwrap_or_default().to_owned());
     decide(cluster, DecideApprovalRequest { id, decision: Decision::Reject.into(), reason }, out).await
 }

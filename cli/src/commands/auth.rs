@@ -127,7 +127,7 @@ enum DeleteCommand {
 ///
 /// # Errors
 /// If there is no Session of our own, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::CanI(arguments) => can_i::run(cluster, arguments).await,
         Command::WhoCan(arguments) => review::who_can(cluster, arguments).await,

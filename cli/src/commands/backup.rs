@@ -33,7 +33,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the file is there already, there is no passphrase, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let path = &arguments.file;
     if path == Path::new("-") {
         return Err(UsageError("a backup is written to a file, not to stdout".into()).into());

@@ -55,7 +55,7 @@ pub struct Release {
 ///
 /// # Errors
 /// If there is no such batch, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::List(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Release(arguments) => release(cluster, arguments).await,
@@ -66,7 +66,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn get(cluster: &mut Cluster, Get { user, ids, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { user, ids, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let request = ListBatchesRequest { user: user.clone().unwrap_or_default() };
     let found = cluster.control(async |control| control.list_batches(request.clone()).await).await?;
     let (mut batches, total, now) = (found.batches, found.total, SystemTime::now());
@@ -83,7 +83,7 @@ pub async fn get(cluster: &mut Cluster, Get { user, ids, view }: &Get, verb: Ver
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn release(cluster: &mut Cluster, Release { id }: &Release) -> anyhow::Result<()> {
+pub(crate) async fn release(cluster: &mut Cluster, Release { id }: &Release) -> anyhow::Result<()> {
     let request = ReleaseBatchRequest { id: id.clone() };
     let done = cluster.control(async |control| control.release_batch(request.clone()).await).await?;
     let freed = done.batch.and_then(|batch| amounts(batch.held_micro_dollars, batch.held_tokens));

@@ -67,7 +67,7 @@ pub struct Get {
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Purge(arguments) => delete(cluster, arguments).await,
         Command::Stats(arguments) => get(cluster, arguments, Verb::Get).await,
@@ -78,7 +78,10 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn delete(cluster: &mut Cluster, Delete { service, path, tag, key, wait }: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(
+    cluster: &mut Cluster,
+    Delete { service, path, tag, key, wait }: &Delete,
+) -> anyhow::Result<()> {
     let [path, tag, key] = [path, tag, key].map(|text| text.clone().unwrap_or_default());
     let request = PurgeCacheRequest { service: service.clone(), path, tag, key };
     let done = cluster.control(async |control| control.purge_cache(request.clone()).await).await?;
@@ -92,7 +95,7 @@ pub async fn delete(cluster: &mut Cluster, Delete { service, path, tag, key, wai
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let request = GetCacheStatsRequest { service: service.clone().unwrap_or_default() };
     let stats = cluster.control(async |control| control.get_cache_stats(request.clone()).await).await?;
     if stats.silent_nodes > 0 {

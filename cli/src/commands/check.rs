@@ -70,7 +70,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If a check fails, the log-in would be refused, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let (name, login) = match &arguments.command {
         Command::IdentityProvider { name, login } => (name, login),
         Command::Models(arguments) => return Box::pin(models::run(cluster, arguments)).await,

@@ -93,7 +93,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If there is no such node, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Status(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Rotate(arguments) => Box::pin(rotate::run(cluster, arguments)).await,
@@ -107,7 +107,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn get(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
     if !arguments.watch {
         return Ok(output::result(&shown(&selected(cluster, arguments).await?, &arguments.view, verb)?)?);
     }
@@ -129,7 +129,7 @@ async fn selected(cluster: &mut Cluster, arguments: &Get) -> anyhow::Result<Node
 ///
 /// # Errors
 /// As [`run`].
-pub async fn delete(cluster: &mut Cluster, Delete { which, yes, force }: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, Delete { which, yes, force }: &Delete) -> anyhow::Result<()> {
     let (node, is_whole) = find(cluster, which).await?;
     if !is_whole && !yes {
         agree(&node, which)?;
@@ -144,7 +144,7 @@ pub async fn delete(cluster: &mut Cluster, Delete { which, yes, force }: &Delete
 ///
 /// # Errors
 /// As [`run`].
-pub async fn drain(cluster: &mut Cluster, which: &NodeArguments, is_drained: bool) -> anyhow::Result<()> {
+pub(crate) async fn drain(cluster: &mut Cluster, which: &NodeArguments, is_drained: bool) -> anyhow::Result<()> {
     let id = find(cluster, which).await?.0.id;
     let request = SetNodeDrainedRequest { id: id.clone(), is_drained };
     cluster.control(async |control| control.set_node_drained(request.clone()).await).await?;

@@ -67,7 +67,7 @@ struct SetCluster {
 ///
 /// # Errors
 /// If the file can't be read or written, or there is no such cluster.
-pub async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(flags: &config::ClusterFlags, arguments: &Arguments) -> anyhow::Result<()> {
     let Home::Directory(home) = config::home(flags.home.as_deref())? else {
         return Err(UsageError("there is no config.yaml with --homedir mem".into()).into());
     };

@@ -62,7 +62,7 @@ struct Selection {
 ///
 /// # Errors
 /// If there is no such User or Service, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Delete(arguments) => delete(cluster, arguments).await,
@@ -73,7 +73,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn delete(cluster: &mut Cluster, Delete { selection }: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, Delete { selection }: &Delete) -> anyhow::Result<()> {
     let (user, service) = (selection.user.clone().unwrap_or_default(), selection.service.clone().unwrap_or_default());
     let request = DeleteConnectionsRequest { user, service };
     let done = cluster.control(async |control| control.delete_connections(request.clone()).await).await?;
@@ -88,7 +88,7 @@ pub async fn delete(cluster: &mut Cluster, Delete { selection }: &Delete) -> any
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn get(cluster: &mut Cluster, Get { selection, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { selection, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let (user, service) = (selection.user.clone().unwrap_or_default(), selection.service.clone().unwrap_or_default());
     let request = ListConnectionsRequest { user, service };
     let all = cluster.control(async |control| control.list_connections(request.clone()).await).await?;

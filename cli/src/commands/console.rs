@@ -11,7 +11,7 @@ use crate::{
 ///
 /// # Errors
 /// If nobody is logged in, or the server refuses.
-pub async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
     // The browser's access ends with the token, so it should be a fresh one.
     cluster.token().await?;
     let link = cluster.control(async |control| control.get_console_link(GetConsoleLinkRequest {}).await).await?;

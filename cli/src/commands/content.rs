@@ -37,7 +37,7 @@ pub struct Delete {
 ///
 /// # Errors
 /// If the User is unknown, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Command::Erase(arguments) = &arguments.command;
     delete(cluster, arguments).await
 }
@@ -46,7 +46,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn delete(cluster: &mut Cluster, Delete { user, out }: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, Delete { user, out }: &Delete) -> anyhow::Result<()> {
     let request = EraseContentRequest { user: user.clone() };
     let done = cluster.control(async |control| control.erase_content(request.clone()).await).await?;
     let (user, erased) = (plain(&done.user), done.erased_nodes.len());

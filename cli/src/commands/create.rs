@@ -100,7 +100,7 @@ struct Namespace {
 ///
 /// # Errors
 /// If the input can't be read, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Namespace(arguments) => {
             let namespace = core::Namespace {

@@ -60,7 +60,7 @@ pub struct Reject {
 ///
 /// # Errors
 /// If it doesn't exist, or the server refuses.
-pub async fn approve(cluster: &mut Cluster, arguments: &Arguments<Approve>) -> anyhow::Result<()> {
+pub(crate) async fn approve(cluster: &mut Cluster, arguments: &Arguments<Approve>) -> anyhow::Result<()> {
     let Approve { request, yes } = match &arguments.noun {
         Some(Noun::Device(which)) => return update::decide(cluster, Kind::Device, which, true).await,
         Some(Noun::Authenticator(which)) => return update::decide(cluster, Kind::Authenticator, which, true).await,
@@ -74,7 +74,7 @@ pub async fn approve(cluster: &mut Cluster, arguments: &Arguments<Approve>) -> a
 ///
 /// # Errors
 /// If it doesn't exist, or the server refuses.
-pub async fn reject(cluster: &mut Cluster, arguments: &Arguments<Reject>) -> anyhow::Result<()> {
+pub(crate) async fn reject(cluster: &mut Cluster, arguments: &Arguments<Reject>) -> anyhow::Result<()> {
     let Reject { request, reason } = match &arguments.noun {
         Some(Noun::Device(which)) => return update::decide(cluster, Kind::Device, which, false).await,
         Some(Noun::Authenticator(which)) => return update::decide(cluster, Kind::Authenticator, which, false).await,

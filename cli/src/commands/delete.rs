@@ -51,7 +51,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If any resource wasn't deleted.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(noun) = &arguments.noun {
         return noun::run(cluster, noun).await;
     }

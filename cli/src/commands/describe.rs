@@ -41,7 +41,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If a resource doesn't exist, or an [`rpc::Error`](crate::rpc::Error).
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(noun) = &arguments.noun {
         return noun.print(cluster, Verb::Describe).await;
     }

@@ -27,7 +27,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the file can't be written, or the server refuses.
-pub async fn run(cluster: &mut Cluster, Arguments { file, force }: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, Arguments { file, force }: &Arguments) -> anyhow::Result<()> {
     files::check_free(file, *force)?;
     let client = format!("octeliumctl {} {}/{}", env!("CARGO_PKG_VERSION"), consts::OS, consts::ARCH);
     let request = DiagnoseRequest { client };

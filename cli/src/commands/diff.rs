@@ -42,7 +42,11 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server rejects the manifests or is unreachable.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, documents: Vec<Document>) -> anyhow::Result<bool> {
+pub(crate) async fn run(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    documents: Vec<Document>,
+) -> anyhow::Result<bool> {
     period::check(arguments.since, arguments.until, SystemTime::now())?;
     if documents.is_empty() {
         return Ok(false);

@@ -50,7 +50,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no such resource or no editor, somebody else changed it meanwhile, or the server refuses. The text stays.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let (kind, name) = arguments.words.one()?;
     if kind.is_read_only() {
         return Err(UsageError(format!("a {kind} can't be edited: only the cluster changes it")).into());

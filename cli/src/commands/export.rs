@@ -50,7 +50,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If a kind can't be exported or listed, or a file is there already.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     if let Some(kind) = arguments.kinds.iter().find(|kind| !EXPORTED.contains(kind)) {
         let reason = kind.made_by().unwrap_or("no manifest describes it");
         return Err(UsageError(format!("a {kind} can't be exported: {reason}")).into());

@@ -55,7 +55,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no such kind or revision, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let now = SystemTime::now();
     period::check(arguments.since, arguments.until, now)?;
     let [since, until] = [arguments.since, arguments.until].map(|end| end.map(|end| Timestamp::from(end.at(now))));

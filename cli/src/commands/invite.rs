@@ -54,7 +54,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If the link couldn't work, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let user = &names::user(cluster, &arguments.user).await?;
     let Some(page) = cluster.login_page().await?.filter(|page| page.has_passkeys) else {
         bail!(

@@ -37,7 +37,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no such resource, it can't be suspended, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, is_locked: bool) -> anyhow::Result<()> {
     let (kind, name) = arguments.words.one()?;
     if !LOCKABLE.contains(&kind) {
         let lockable: Vec<_> = LOCKABLE.iter().map(|kind| kind.name()).collect();

@@ -52,7 +52,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no way to log in, or the log-in is refused.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFlags) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &ClusterFlags) -> anyhow::Result<()> {
     cluster.needs_own_session()?;
     cluster.assert_by(arguments.assertion.clone());
     let is_other_way = arguments.auth_token.is_some() || arguments.web || arguments.device;

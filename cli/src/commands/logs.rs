@@ -151,7 +151,7 @@ impl Filter {
 ///
 /// # Errors
 /// If the server refuses, or can't be reached at first.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     tokio::select! {
         printed = Box::pin(print(cluster, arguments)) => printed,
         interrupted = tokio::signal::ctrl_c(), if arguments.follow => Ok(interrupted?),

@@ -27,7 +27,7 @@ pub struct Delete {
 ///
 /// # Errors
 /// If the caller is no person, or may not clear these.
-pub async fn delete(cluster: &mut Cluster, Delete { task, key, session }: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, Delete { task, key, session }: &Delete) -> anyhow::Result<()> {
     let [task, key, session] = [task, key, session].map(|name| name.clone().unwrap_or_default());
     let request = ClearMarksRequest { task, key, session };
     let done = cluster.control(async |control| control.clear_marks(request.clone()).await).await?;

@@ -41,7 +41,7 @@ impl Arguments {
 ///
 /// # Errors
 /// Those of the subcommand.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Serve(arguments) => serve::run(arguments).await,
         Command::Tools(arguments) => tools::run(cluster, arguments, Verb::Get).await,

@@ -37,7 +37,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If nothing is known of the User, or a token isn't replaced.
-pub async fn run(cluster: &mut Cluster, Arguments { user, rotate, out }: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, Arguments { user, rotate, out }: &Arguments) -> anyhow::Result<()> {
     let all = read(cluster, user).await?;
     // Older nodes take only a name, and don't repeat it.
     let user = if all.user.is_empty() { user } else { &all.user };
@@ -74,7 +74,7 @@ pub async fn run(cluster: &mut Cluster, Arguments { user, rotate, out }: &Argume
 }
 
 /// Follows the lock or deletion of a User. That has succeeded, so it doesn't matter if this can't be read.
-pub async fn warn_of_tokens(cluster: &mut Cluster, user: &str) {
+pub(crate) async fn warn_of_tokens(cluster: &mut Cluster, user: &str) {
     if let Ok(all) = read(cluster, user).await
         && !all.tokens.is_empty()
     {

@@ -78,7 +78,7 @@ struct Evidence {
 ///
 /// # Errors
 /// If there is no such Service, it has no document, or the cluster refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Command::Exceptions { service, since, user, enforce } = &arguments.command;
     let mut service = names::get(cluster, Kind::Service, &kinds::full_name(Kind::Service, service)).await?;
     let name = service.name().to_owned();

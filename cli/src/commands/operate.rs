@@ -81,7 +81,7 @@ pub enum Rotate {
 ///
 /// # Errors
 /// If what it names doesn't exist, or the server refuses.
-pub async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Result<()> {
     match command {
         Command::Reset(Reset::Budget(budget)) => rate_limit::reset(cluster, &budget.into()).await,
         Command::Reset(Reset::Ratelimits(counters)) => rate_limit::reset(cluster, counters).await,

@@ -74,7 +74,7 @@ pub struct Load {
 ///
 /// # Errors
 /// If the file can't be read, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Load(arguments) => load(cluster, arguments).await,
@@ -86,7 +86,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn load(cluster: &mut Cluster, Load { file, dry_run }: &Load) -> anyhow::Result<()> {
+pub(crate) async fn load(cluster: &mut Cluster, Load { file, dry_run }: &Load) -> anyhow::Result<()> {
     let request = LoadPricesRequest { table: compressed(file)?, dry_run: *dry_run };
     let changes = cluster.control(async |control| control.load_prices(request.clone()).await).await?;
     let verb = if *dry_run { "Would load" } else { "Loaded" };
@@ -104,7 +104,7 @@ pub async fn load(cluster: &mut Cluster, Load { file, dry_run }: &Load) -> anyho
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn reset(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(crate) async fn reset(cluster: &mut Cluster) -> anyhow::Result<()> {
     let changes = cluster.control(async |control| control.reset_prices(ResetPricesRequest {}).await).await?;
     report(cluster, if changes.index == 0 { "No table was loaded" } else { "Removed the loaded table" }, changes).await
 }
@@ -135,7 +135,7 @@ fn summary(changes: &PriceChanges) -> String {
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn get(cluster: &mut Cluster, Get { model, service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { model, service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let [model, service] = [model, service].map(|text| text.clone().unwrap_or_default());
     let request = ListPricesRequest { service, model };
     let ListPricesResponse { prices, is_truncated } =

@@ -130,7 +130,7 @@ impl CounterFilter {
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Get(arguments) => get(cluster, arguments, Verb::Get).await,
         Command::Reset(counters) => reset(cluster, counters).await,
@@ -142,7 +142,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn get(cluster: &mut Cluster, Get { filter, limit, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { filter, limit, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let request = ListRateLimitsRequest { selector: Some(filter.selector()), limit: *limit, ..Default::default() };
     let found = cluster.control(async |control| control.list_rate_limits(request.clone()).await).await?;
     Box::pin(filter.check_budget(cluster, found.total)).await?;
@@ -169,7 +169,7 @@ pub async fn get(cluster: &mut Cluster, Get { filter, limit, view }: &Get, verb:
 ///
 /// # Errors
 /// As [`run`].
-pub async fn reset(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
+pub(crate) async fn reset(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
     let request = ResetRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
     let done = cluster.control(async |control| control.reset_rate_limits(request.clone()).await).await?;
     Box::pin(filter.check_budget(cluster, done.count)).await?;
@@ -188,7 +188,7 @@ pub async fn reset(cluster: &mut Cluster, Counters { filter, all }: &Counters) -
 ///
 /// # Errors
 /// As [`run`].
-pub async fn release(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
+pub(crate) async fn release(cluster: &mut Cluster, Counters { filter, all }: &Counters) -> anyhow::Result<()> {
     let request = ReleaseRateLimitsRequest { selector: Some(filter.required(*all)?), all: *all };
     let done = cluster.control(async |control| control.release_rate_limits(request.clone()).await).await?;
     Box::pin(filter.check_budget(cluster, done.count)).await?;

@@ -84,7 +84,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the file can't be read, nobody agreed, or the server refuses the check; nothing is changed then. If it fails later.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let path = &arguments.file;
     let shown = || path.display().to_string();
     let bytes = std::fs::metadata(path).with_context(shown)?;

@@ -33,7 +33,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server refuses. Nothing is changed then.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let (kind, name) = history::selection(arguments.kind.as_deref(), arguments.name.as_deref())?;
     let (id, dry_run) = (&arguments.revision, arguments.dry_run.is_set());
     cluster.force(arguments.lockout.forced().map(|forced| Forced { dry_run, ..forced }));

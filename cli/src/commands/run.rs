@@ -54,7 +54,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If the task can't be started or prepared.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<i32> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<i32> {
     let default_name = Some(arguments.program_name()).filter(|program| name::is_plain(program)).unwrap_or_default();
     let started = arguments.limits.start(cluster, default_name).await?;
     let id = &started.task.as_ref().context("the server answered without a task")?.id;

@@ -57,7 +57,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// If there is no such Session, the server refuses, or the wait takes too long.
-pub async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Result<()> {
     let (which, done, effect) = match command {
         Command::Revoke(which) => (which, "revoked", "refused"),
         Command::Lock(which) => (which, "locked", "refused"),

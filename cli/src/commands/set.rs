@@ -73,7 +73,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If there is no such resource, field or item, a value doesn't fit, or the server refuses.
-pub async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     run(cluster, arguments, Assignment::parse).await
 }
 
@@ -81,7 +81,7 @@ pub async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`set`].
-pub async fn unset(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn unset(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     run(cluster, arguments, Assignment::unset).await
 }
 

@@ -61,7 +61,7 @@ pub struct Delete {
 ///
 /// # Errors
 /// If there is no such task, or the server refuses.
-pub async fn get(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, arguments: &Get, verb: Verb) -> anyhow::Result<()> {
     let mut tasks = if arguments.tasks.is_empty() { list(cluster, arguments).await? } else { Vec::new() };
     let (mut columns, mut rows, mut items) = (COLUMNS.to_vec(), Vec::new(), Vec::new());
     if verb == Verb::Describe {
@@ -106,7 +106,7 @@ async fn list(cluster: &mut Cluster, arguments: &Get) -> anyhow::Result<Vec<Task
 ///
 /// # Errors
 /// If there is no such task, or the server refuses.
-pub async fn report(cluster: &mut Cluster, task: &str, steps: u32) -> anyhow::Result<TaskReport> {
+pub(crate) async fn report(cluster: &mut Cluster, task: &str, steps: u32) -> anyhow::Result<TaskReport> {
     let request = GetTaskRequest { task: task.to_owned(), steps, ..Default::default() };
     let report = cluster.control(async |control| control.get_task(request.clone()).await).await?;
     report.warnings.iter().for_each(|warning| output::warning(warning));
@@ -117,7 +117,7 @@ pub async fn report(cluster: &mut Cluster, task: &str, steps: u32) -> anyhow::Re
 ///
 /// # Errors
 /// If no such task is running, or the server refuses.
-pub async fn end(cluster: &mut Cluster, task: &str) -> anyhow::Result<Task> {
+pub(crate) async fn end(cluster: &mut Cluster, task: &str) -> anyhow::Result<Task> {
     let request = EndTaskRequest { task: task.to_owned() };
     cluster.control(async |control| control.end_task(request.clone()).await).await
 }
@@ -126,7 +126,7 @@ pub async fn end(cluster: &mut Cluster, task: &str) -> anyhow::Result<Task> {
 ///
 /// # Errors
 /// As [`end`].
-pub async fn delete(cluster: &mut Cluster, arguments: &Delete) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, arguments: &Delete) -> anyhow::Result<()> {
     let mut failures = exit::Failures::default();
     for task in &arguments.tasks {
         match end(cluster, task).await.map_err(rpc::perhaps_done) {

@@ -60,7 +60,7 @@ fn qualify(test: &mut PolicyTest, namespace: &str) {
 ///
 /// # Errors
 /// If the server rejects the manifests or is unreachable.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, manifests: Manifests) -> anyhow::Result<bool> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, manifests: Manifests) -> anyhow::Result<bool> {
     let Manifests { documents, tests, .. } = manifests;
     let pruned = apply::prune::find(cluster, &arguments.selection, &documents).await?;
     let (changes, targets) = apply::changes(&documents, &pruned)?;

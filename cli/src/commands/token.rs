@@ -7,7 +7,7 @@ use crate::{output, session::Cluster};
 ///
 /// # Errors
 /// If nobody is logged in, or the server can't be asked.
-pub async fn run(cluster: &mut Cluster, limits: &Limits) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, limits: &Limits) -> anyhow::Result<()> {
     let token = match *limits == Limits::default() {
         true => cluster.token().await?,
         false => limits.start(cluster, "").await?.access_token,

@@ -48,7 +48,7 @@ impl Arguments {
 ///
 /// # Errors
 /// If the server refuses, or can't be reached at first.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     if arguments.is_live() {
         return tokio::select! {
             failed = Box::pin(live(cluster, arguments)) => failed,

@@ -50,7 +50,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let services: Vec<_> = arguments.services.iter().map(|name| name.to_lowercase()).collect();
     let seconds = |span: Duration| span.as_secs().max(1).try_into().unwrap_or(u32::MAX);
     let fields = |moment| match moment {

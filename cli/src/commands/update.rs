@@ -107,7 +107,7 @@ pub struct Which {
 ///
 /// # Errors
 /// If there is no such resource, the input can't be read, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     match &arguments.command {
         Command::Secret(arguments) => {
             let (public, data) = arguments.content.read(&arguments.name, cluster.settings())?;
@@ -152,7 +152,7 @@ impl Decision {
 ///
 /// # Errors
 /// If there is no such resource, or the server refuses.
-pub async fn decide(cluster: &mut Cluster, kind: Kind, which: &Which, is_approved: bool) -> anyhow::Result<()> {
+pub(crate) async fn decide(cluster: &mut Cluster, kind: Kind, which: &Which, is_approved: bool) -> anyhow::Result<()> {
     if kind == Kind::Device {
         use device::spec::State;
         let (mut device, read): (Device, _) = get(cluster, kind, &which.name).await?;

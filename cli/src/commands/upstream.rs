@@ -44,7 +44,7 @@ pub struct Get {
 ///
 /// # Errors
 /// If there is no such Service, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Command::Get(arguments) = &arguments.command;
     get(cluster, arguments, Verb::Get).await
 }
@@ -53,7 +53,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, Get { service, view }: &Get, verb: Verb) -> anyhow::Result<()> {
     let request = ListTargetsRequest { service: service.clone() };
     let all = cluster.control(async |control| control.list_targets(request.clone()).await).await?;
     if all.silent_nodes > 0 {

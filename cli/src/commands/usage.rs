@@ -108,7 +108,7 @@ fn parse_format(text: &str) -> Result<Format, String> {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Command::Get(arguments) = &arguments.command;
     get(cluster, arguments, Verb::Get).await
 }
@@ -117,7 +117,7 @@ pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result
 ///
 /// # Errors
 /// As [`run`].
-pub async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow::Result<()> {
     let found = fetch(cluster, get).await?;
     for warning in &found.warnings {
         output::warning(warning);

@@ -28,7 +28,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If nobody is logged in, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let status = cluster.user(async |user| user.get_status(GetStatusRequest {}).await).await?;
     let warning = ending(&status, SystemTime::now());
     let text = match arguments.out {

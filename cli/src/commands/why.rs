@@ -148,7 +148,7 @@ async fn print_content(cluster: &mut Cluster, id: &str, out: Option<Format>) -> 
 ///
 /// # Errors
 /// If no node has the record, the question is invalid, or the cluster refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { user, key, session, anonymous, words, .. } = arguments;
     let explanation = if *anonymous || user.is_some() || key.is_some() || session.is_some() {
         let request = arguments.question()?;

@@ -69,7 +69,12 @@ pub struct Answer {
     pub play: Option<Box<gateway::Play>>,
 }
 
-pub async fn answer(logins: Logins, request: Request) -> Answer {
+pub fn answer(logins: Logins, request: Request) -> impl Future<Output = Answer> {
+    // Boxed, so that the pages are compiled here, and not by each caller.
+    futures_util::FutureExt::boxed(respond(logins, request))
+}
+
+async fn respond(logins: Logins, request: Request) -> Answer {
     let mut visit = Visit::new(logins, request);
     let response = match Box::pin(route(&mut visit)).await {
         Ok(response) => response,

@@ -40,7 +40,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// If the cluster's address can't be used, or what appears in the data directory lacks a part.
-pub async fn permit(config: &Config, startup: &StartupStage) -> Result<bool> {
+pub(crate) async fn permit(config: &Config, startup: &StartupStage) -> Result<bool> {
     let directory = config.data_dir.display();
     let reason = match (&config.cluster, config.new_cluster) {
         // It joins, or ends with the reason.

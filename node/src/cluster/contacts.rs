@@ -31,7 +31,7 @@ impl LastContacts {
 
 /// Greets the other nodes again and again, so that none takes a copy of this one for its successor, and notes who
 /// answers. Runs until it is stopped.
-pub async fn keep(replica: Replica, contacts: LastContacts) {
+pub(crate) async fn keep(replica: Replica, contacts: LastContacts) {
     let mut tick = tokio::time::interval(GREET_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

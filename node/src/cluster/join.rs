@@ -183,7 +183,7 @@ impl Joined {
 ///
 /// # Errors
 /// If it can't be reached, isn't of the token's cluster, or refuses.
-pub async fn ask(invitation: &Invitation, node: u64, address: &str, domain: &str) -> Result<Joined> {
+pub(crate) async fn ask(invitation: &Invitation, node: u64, address: &str, domain: &str) -> Result<Joined> {
     let token = &invitation.token;
     let asked = JoinRequest {
         token_id: token.name(),

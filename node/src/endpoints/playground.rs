@@ -17,7 +17,7 @@ fn visitor<'a>(proxy: &'a Rc<Proxy>, page: &'a Request, target: &Target) -> Resu
 }
 
 /// Fetches lists for a page, and ends when that is made.
-pub async fn serve(proxy: &Rc<Proxy>, page: &Request, mut questions: mpsc::Receiver<Question>) {
+pub(crate) async fn serve(proxy: &Rc<Proxy>, page: &Request, mut questions: mpsc::Receiver<Question>) {
     while let Some(Question { target, wants_tools, reply }) = questions.recv().await {
         let listed = match visitor(proxy, page, &target) {
             Ok(visitor) if wants_tools => visitor.tools().await.map(|tools| Listed { tools, ..Listed::default() }),
@@ -30,7 +30,7 @@ pub async fn serve(proxy: &Rc<Proxy>, page: &Request, mut questions: mpsc::Recei
 }
 
 /// Makes a call of the playground.
-pub async fn play(proxy: &Rc<Proxy>, page: &Request, Play { target, wanted }: Play) -> Response {
+pub(crate) async fn play(proxy: &Rc<Proxy>, page: &Request, Play { target, wanted }: Play) -> Response {
     // A browser that closes its side has left, and a provider goes on charging until the gateway closes.
     page.interims.end_at_half_close();
     match (visitor(proxy, page, &target), wanted) {

@@ -33,7 +33,7 @@ pub fn serves_console(path: &str, routes: &Routes) -> bool {
     (entrance::is_path(path) || portal::asset(path).is_some()) && routes.route(&routes.domain).is_none()
 }
 
-pub async fn answer(
+pub(crate) async fn answer(
     endpoints: &ControlEndpoints,
     proxy: &Rc<Proxy>,
     exchange: &mut Exchange,

@@ -17,7 +17,7 @@ use tracing::{Instrument, info_span};
 use super::control::{ControlEndpoints, client_of};
 use crate::telemetry::own;
 
-pub async fn answer(
+pub(crate) async fn answer(
     endpoints: &ControlEndpoints,
     proxy: &Proxy,
     exchange: &mut Exchange,

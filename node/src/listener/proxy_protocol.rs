@@ -118,7 +118,7 @@ fn v2(bytes: &[u8]) -> Result<Option<Header>, &'static str> {
 ///
 /// # Errors
 /// If it is malformed or the connection ends before it does.
-pub async fn read<IO: AsyncRead + Unpin>(io: &mut Rewind<IO>) -> io::Result<Option<SocketAddr>> {
+pub(crate) async fn read<IO: AsyncRead + Unpin>(io: &mut Rewind<IO>) -> io::Result<Option<SocketAddr>> {
     let mut seen = BytesMut::new();
     loop {
         if io.read_ahead(&mut seen).await? == 0 {

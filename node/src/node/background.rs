@@ -17,7 +17,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(300);
 /// How often there is a warning of a Credential that ends soon.
 const WARN_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub async fn sweep(control: Control, membership: Option<Arc<Membership>>, replica: Replica) {
+pub(crate) async fn sweep(control: Control, membership: Option<Arc<Membership>>, replica: Replica) {
     let mut tick = tokio::time::interval(SWEEP_EVERY);
     let mut told: Option<Instant> = None;
     tick.tick().await; // the first one is immediate
@@ -62,7 +62,7 @@ pub async fn sweep(control: Control, membership: Option<Arc<Membership>>, replic
 /// ready. Until then, only the hints of gossip are missing.
 const GOSSIP_RETRY_DELAY: Duration = Duration::from_secs(3);
 
-pub async fn start_gossip(
+pub(crate) async fn start_gossip(
     membership: Arc<Membership>,
     control: Control,
     sources: metrics::Sources,

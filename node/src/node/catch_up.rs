@@ -24,7 +24,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// Resolves when the node should serve what it stored. A new node, a removed one and a copy go on waiting.
-pub async fn give_up(entering: Option<&ClusterStart>, replica: &Replica, freshness: &Freshness) {
+pub(crate) async fn give_up(entering: Option<&ClusterStart>, replica: &Replica, freshness: &Freshness) {
     let Some(entering) = entering else { return pending().await };
     let may_serve = || replica.known_members().len() > 1 && entering.may_serve_stored();
     let began = Instant::now();

@@ -47,7 +47,7 @@ pub struct Claimed {
     pub records: Option<Arc<Store>>,
 }
 
-pub async fn start(config: &Config) -> Result<Claimed> {
+pub(crate) async fn start(config: &Config) -> Result<Claimed> {
     let certificates = Arc::new(ConfiguredCertificates::read(config)?);
     let operator = Operator::new(config, certificates.clone()).await?;
     let open_max = descriptors::raise();

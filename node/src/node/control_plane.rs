@@ -53,7 +53,7 @@ pub struct ControlPlane {
     pub content: Arc<content::Store>,
 }
 
-pub async fn start(
+pub(crate) async fn start(
     config: &Config,
     claimed: &mut Claimed,
     replicated: &mut Replicated,

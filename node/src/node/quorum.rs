@@ -10,7 +10,7 @@ use crate::served::Served;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Goes on until it is stopped.
-pub async fn watch(served: Arc<Served>, view_age: ViewAge) {
+pub(crate) async fn watch(served: Arc<Served>, view_age: ViewAge) {
     let mut tick = tokio::time::interval(LOOK_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut was_lost = false;

@@ -32,7 +32,7 @@ pub struct Replicated {
     pub has_caught_up: bool,
 }
 
-pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) -> Result<Replicated> {
+pub(crate) async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) -> Result<Replicated> {
     let Claimed { served, pod, entering, sealing, .. } = claimed;
     let mut options = Options::new(config.data_dir.join("raft"));
     if let Some(entering) = &entering {
@@ -105,7 +105,7 @@ pub async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Tasks) ->
 }
 
 /// Resolves when a pod has to start again.
-pub async fn watch_pod(pod: Option<&Pod>, replica: &Replica, served: &Served) -> anyhow::Error {
+pub(crate) async fn watch_pod(pod: Option<&Pod>, replica: &Replica, served: &Served) -> anyhow::Error {
     match pod {
         Some(pod) => Box::pin(pod.watch(replica, served)).await,
         None => std::future::pending().await,

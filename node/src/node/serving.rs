@@ -59,7 +59,7 @@ impl Drop for CloseOnDrop {
     }
 }
 
-pub async fn start(
+pub(crate) async fn start(
     config: &Config,
     claimed: &mut Claimed,
     replicated: &Replicated,

@@ -15,7 +15,7 @@ use tokio::{sync::watch, task::JoinSet};
 use self::{engine::Engine, replicas::Replicas};
 
 /// Goes on until it is dropped. `node` tells this node's containers from those of others on the same machine.
-pub async fn run(socket: PathBuf, node: u64, control: Control) {
+pub(crate) async fn run(socket: PathBuf, node: u64, control: Control) {
     let mut workloads = match Workloads::new(&control).await {
         Ok(workloads) => workloads,
         Err(error) => return tracing::warn!(%error, "managed containers can't be read now"),

@@ -100,7 +100,7 @@ fn full_name(object: &Object) -> String {
 }
 
 /// Sets up the gateway on the running node, and returns what to tell the user. `url`: that of `--ai-url`.
-pub async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>) -> Result<Screen> {
+pub(crate) async fn start(node: &Node, config: &Config, home: &Path, url: Option<&str>) -> Result<Screen> {
     let mut urls = node
         .addresses
         .iter()

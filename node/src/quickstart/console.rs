@@ -14,7 +14,7 @@ const LINK_LIFE: Duration = Duration::from_secs(30 * 60);
 const SESSION_LIFE: Duration = Duration::from_secs(4 * 60 * 60);
 
 /// What to print, as comments, since people paste the lines around it.
-pub async fn explain(node: &Node, data_dir: &Path) -> String {
+pub(crate) async fn explain(node: &Node, data_dir: &Path) -> String {
     match link(node, data_dir).await {
         Some(link) => format!(
             "  # see it all in the console; this link works once, for 30 minutes, and `octeliumctl console` prints another\n  \

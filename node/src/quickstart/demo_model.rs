@@ -44,7 +44,7 @@ struct Echo {
     input_tokens: usize,
 }
 
-pub async fn respond(request: Request) -> Response {
+pub(crate) async fn respond(request: Request) -> Response {
     let Request { method, target, body, .. } = request;
     let path = target.split('?').next().unwrap_or_default();
     let body = body.collect(BODY_BYTES_MAX).await.ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());

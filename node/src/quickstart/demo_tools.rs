@@ -11,7 +11,7 @@ use super::demo_model::json_response;
 pub const HOST: &str = "demo-tools.internal";
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-pub async fn respond(request: Request) -> Response {
+pub(crate) async fn respond(request: Request) -> Response {
     let body = request.body.collect(BODY_BYTES_MAX).await.ok();
     let request: Value = body.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let Some(id) = request.get("id") else { return Response::new(StatusCode::ACCEPTED) };

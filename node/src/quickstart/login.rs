@@ -32,7 +32,7 @@ fn named(name: &str) -> Option<Metadata> {
 }
 
 /// Sets it up in a new cluster. Returns how many resources that made.
-pub async fn create(node: &Node, home: &Path) -> Result<usize> {
+pub(crate) async fn create(node: &Node, home: &Path) -> Result<usize> {
     if !Logins::HAS_PASSKEYS {
         return Ok(0);
     }

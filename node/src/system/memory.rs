@@ -48,7 +48,7 @@ pub fn divide(config: &Config) {
 }
 
 /// Runs until it is dropped. `bytes_max` is the setting `memoryBytesMax`.
-pub async fn watch(bytes_max: Option<usize>, cache: Arc<Store>) {
+pub(crate) async fn watch(bytes_max: Option<usize>, cache: Arc<Store>) {
     let mut monitor = Monitor { bytes_max, cache, sockets: Sockets::default(), halved_at: None };
     loop {
         let checking = spawn_blocking(move || {

@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_millis(20);
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Runs until the node stops.
-pub async fn send(control: Control, sources: Sources) {
+pub(crate) async fn send(control: Control, sources: Sources) {
     let mut states = control.watch();
     loop {
         let is_due = is_sender(&sources) && control.has_unsent_revisions() && !queues(&sources).is_empty();

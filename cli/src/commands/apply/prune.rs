@@ -26,7 +26,11 @@ use crate::{
 ///
 /// # Errors
 /// If any kind can't be listed.
-pub async fn find(cluster: &mut Cluster, selection: &Selection, documents: &[Document]) -> anyhow::Result<Vec<Object>> {
+pub(crate) async fn find(
+    cluster: &mut Cluster,
+    selection: &Selection,
+    documents: &[Document],
+) -> anyhow::Result<Vec<Object>> {
     if !selection.prune {
         return Ok(Vec::new());
     }

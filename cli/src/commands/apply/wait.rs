@@ -25,7 +25,12 @@ const SLOW_TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// If it isn't in effect in time.
-pub async fn if_slow(cluster: &mut Cluster, index: u64, documents: &[Document], took: Duration) -> anyhow::Result<()> {
+pub(crate) async fn if_slow(
+    cluster: &mut Cluster,
+    index: u64,
+    documents: &[Document],
+    took: Duration,
+) -> anyhow::Result<()> {
     if took < NODE_WAITS && !documents.iter().any(|document| document.object.kind() == Kind::Config) {
         return Ok(());
     }
@@ -43,7 +48,12 @@ pub async fn if_slow(cluster: &mut Cluster, index: u64, documents: &[Document], 
 ///
 /// # Errors
 /// If it isn't in time, with a code of its own, or the server can't tell.
-pub async fn until(cluster: &mut Cluster, index: u64, documents: &[Document], timeout: Duration) -> anyhow::Result<()> {
+pub(crate) async fn until(
+    cluster: &mut Cluster,
+    index: u64,
+    documents: &[Document],
+    timeout: Duration,
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + timeout;
     in_effect(cluster, index, deadline, timeout).await?;
     let services: Vec<_> =

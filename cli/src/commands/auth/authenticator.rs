@@ -26,7 +26,7 @@ const PAGES_MAX: u32 = 100;
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn create(
+pub(crate) async fn create(
     cluster: &mut Cluster,
     r#type: Type,
     display_name: &str,
@@ -44,7 +44,7 @@ pub async fn create(
 ///
 /// # Errors
 /// If the code is wrong, or the server refuses.
-pub async fn add(cluster: &mut Cluster, r#type: Type, display_name: &str) -> anyhow::Result<Authenticator> {
+pub(crate) async fn add(cluster: &mut Cluster, r#type: Type, display_name: &str) -> anyhow::Result<Authenticator> {
     let request = CreateAuthenticatorRequest { r#type: r#type.into(), display_name: display_name.to_owned() };
     let mut created = cluster.auth(async |auth| auth.create_authenticator(request.clone()).await).await?;
     if let Err(error) = Box::pin(totp::register(cluster, name(&created))).await {
@@ -60,7 +60,7 @@ pub async fn add(cluster: &mut Cluster, r#type: Type, display_name: &str) -> any
 ///
 /// # Errors
 /// If there is none of this name, or the server refuses.
-pub async fn show(cluster: &mut Cluster, name: &str, format: Format) -> anyhow::Result<()> {
+pub(crate) async fn show(cluster: &mut Cluster, name: &str, format: Format) -> anyhow::Result<()> {
     let options = GetOptions { name: name.to_owned(), ..Default::default() };
     let found = cluster.auth(async |auth| auth.get_authenticator(options.clone()).await).await?;
     Ok(output::result(&document(&found, format)?)?)
@@ -70,7 +70,7 @@ pub async fn show(cluster: &mut Cluster, name: &str, format: Format) -> anyhow::
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn list(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<()> {
+pub(crate) async fn list(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<()> {
     let mut all: Vec<Authenticator> = Vec::new();
     for page in 0..PAGES_MAX {
         let options = ListAuthenticatorOptions { page, ..Default::default() };
@@ -96,7 +96,7 @@ pub async fn list(cluster: &mut Cluster, out: Option<Format>) -> anyhow::Result<
 ///
 /// # Errors
 /// If there is none of this name, or the server refuses.
-pub async fn delete(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     let options = DeleteOptions { name: name.to_owned(), ..Default::default() };
     let deleted = cluster.auth(async |auth| auth.delete_authenticator(options.clone()).await).await;
     deleted.map(|_| ()).map_err(perhaps_done)
@@ -106,7 +106,7 @@ pub async fn delete(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If it can't be passed in a terminal, the code is wrong, or the server refuses.
-pub async fn pass(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn pass(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     let request = AuthenticateAuthenticatorBeginRequest { authenticator_ref: totp::reference(name) };
     let begun = cluster.auth(async |auth| auth.authenticate_authenticator_begin(request.clone()).await).await?;
     let what = match begun.challenge_request.and_then(|challenge| challenge.r#type) {

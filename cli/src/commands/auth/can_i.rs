@@ -40,7 +40,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// [`Differences`] unless it is yes; if the server refuses the question.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let name = match &arguments.name {
         Some(name) if arguments.kind == Kind::Service => arguments.namespace.service(name)?,
         name => name.clone().unwrap_or_default(),

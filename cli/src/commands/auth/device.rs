@@ -20,7 +20,7 @@ use crate::{
 ///
 /// # Errors
 /// If the server refuses, or asks for more than this program gives.
-pub async fn register(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(crate) async fn register(cluster: &mut Cluster) -> anyhow::Result<()> {
     let request = RegisterDeviceBeginRequest { info: Some(info()) };
     let begun = match cluster.auth(async |auth| auth.register_device_begin(request.clone()).await).await {
         Err(error) if error.downcast_ref().map(rpc::Error::code) == Some(Code::AlreadyExists) => return Ok(()),

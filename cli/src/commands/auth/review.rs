@@ -100,7 +100,7 @@ struct Table {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn who_can(cluster: &mut Cluster, arguments: &WhoCan) -> anyhow::Result<()> {
+pub(crate) async fn who_can(cluster: &mut Cluster, arguments: &WhoCan) -> anyhow::Result<()> {
     let service = match &arguments.action {
         Action::Call { service, namespace } => namespace.service(service)?,
         Action::Administer => API_SERVICE.to_owned(),
@@ -113,7 +113,7 @@ pub async fn who_can(cluster: &mut Cluster, arguments: &WhoCan) -> anyhow::Resul
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Review) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Review) -> anyhow::Result<()> {
     let [user, service, team] =
         [&arguments.user, &arguments.service, &arguments.team].map(|it| it.clone().unwrap_or_default());
     let table = match arguments.out {

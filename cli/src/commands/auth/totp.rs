@@ -34,7 +34,7 @@ pub fn reference(name: &str) -> Option<ObjectReference> {
 ///
 /// # Errors
 /// If the code is wrong, or the server refuses.
-pub async fn register(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn register(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     let request = RegisterAuthenticatorBeginRequest { authenticator_ref: reference(name), pre_challenge: None };
     let begun = cluster.auth(async |auth| auth.register_authenticator_begin(request.clone()).await).await?;
     let Some(Offer::Totp(offer)) = begun.challenge_request.and_then(|challenge| challenge.r#type) else {
@@ -52,7 +52,7 @@ pub async fn register(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// If the code is wrong, or the server refuses.
-pub async fn show(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn show(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     with_code(name, async |challenge_response| {
         let request = AuthenticateWithAuthenticatorRequest { authenticator_ref: reference(name), challenge_response };
         let tokens = cluster.auth(async |auth| auth.authenticate_with_authenticator(request.clone()).await).await?;

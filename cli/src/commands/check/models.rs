@@ -23,7 +23,7 @@ pub struct Arguments {
     out: Option<Format>,
 }
 
-pub async fn run(cluster: &mut Cluster, Arguments { service, models, out }: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, Arguments { service, models, out }: &Arguments) -> anyhow::Result<()> {
     let mut checks = Vec::new();
     loop {
         let request =

@@ -11,7 +11,7 @@ use crate::{
 
 /// # Errors
 /// If the receiver doesn't accept the message, or the server refuses.
-pub async fn run(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     let request = CheckNotifierRequest { name: name.to_owned() };
     let checked = cluster.control_patiently(async |control| control.check_notifier(request.clone()).await);
     let checked = match checked.await {

@@ -111,7 +111,7 @@ fn is_under_way(rotation: &Rotation) -> bool {
 ///
 /// # Errors
 /// If the server refuses, or the rotation doesn't end in time.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let deadline = Instant::now() + arguments.timeout;
     let base = arguments.save_to.clone().or_else(|| match &cluster.settings().home {
         Home::Directory(home) => Some(home.clone()),

@@ -67,7 +67,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If its limits have different periods, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let limits = [&arguments.total, &arguments.per_user, &arguments.per_end_user];
     let mut periods = limits.into_iter().flatten().map(|limit| limit.every);
     let every = periods.next().unwrap_or_default();

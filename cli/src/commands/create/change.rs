@@ -127,7 +127,7 @@ pub fn delete(stored: &Object) -> Change {
 }
 
 /// The resource with exactly this name, if there is one.
-pub async fn stored(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Option<Object>> {
+pub(crate) async fn stored(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Option<Object>> {
     match Box::pin(cluster.core(async |core| kinds::get(core, kind, name).await)).await {
         Err(error) if exit::of(&error) == Exit::NotFound => Ok(None),
         found => found.map(Some),
@@ -135,7 +135,7 @@ pub async fn stored(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Re
 }
 
 /// The same, to be written back. That would erase the fields that only a newer version knows, so those are an error.
-pub async fn editable(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Option<Object>> {
+pub(crate) async fn editable(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Option<Object>> {
     let bytes = match Box::pin(cluster.call(async |channel| set::stored::get(channel, kind, name).await)).await {
         Err(error) if exit::of(&error) == Exit::NotFound => return Ok(None),
         found => found?,
@@ -145,7 +145,7 @@ pub async fn editable(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::
 }
 
 /// All resources of a kind that the caller may list.
-pub async fn readable(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<Vec<Object>> {
+pub(crate) async fn readable(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<Vec<Object>> {
     let common = CommonListOptions { items_per_page: 1_000, ..CommonListOptions::default() };
     match Box::pin(pages::all(cluster, kind, common, None)).await {
         Err(error) if exit::of(&error) == Exit::Denied => Ok(Vec::new()),
@@ -154,7 +154,7 @@ pub async fn readable(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<Vec<O
 }
 
 /// Sends what `plan` makes of the stored resources, and starts over if they have changed meanwhile.
-pub async fn edit(
+pub(crate) async fn edit(
     cluster: &mut Cluster,
     dry_run: &DryRun,
     mut plan: impl AsyncFnMut(&mut Cluster) -> anyhow::Result<Vec<Change>>,
@@ -170,7 +170,11 @@ pub async fn edit(
 }
 
 /// Makes all of the changes or none, and prints the server's warnings.
-pub async fn send(cluster: &mut Cluster, changes: Vec<Change>, dry_run: bool) -> anyhow::Result<Vec<control::Result>> {
+pub(crate) async fn send(
+    cluster: &mut Cluster,
+    changes: Vec<Change>,
+    dry_run: bool,
+) -> anyhow::Result<Vec<control::Result>> {
     if changes.is_empty() {
         return Ok(Vec::new());
     }

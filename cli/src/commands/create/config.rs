@@ -27,7 +27,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the data can't be read, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let config = Config {
         metadata: Some(named(&arguments.name)),
         spec: Some(Spec::default()),

@@ -84,7 +84,7 @@ enum SessionType {
 ///
 /// # Errors
 /// If the server refuses either.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     if arguments.rotate {
         let name = arguments.name.clone().unwrap_or_default();
         let token = generate(cluster, ObjectReference { name, ..Default::default() }, arguments.end_sessions).await?;
@@ -159,7 +159,7 @@ pub fn random() -> String {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn generate(
+pub(crate) async fn generate(
     cluster: &mut Cluster,
     reference: ObjectReference,
     end_sessions: bool,

@@ -50,7 +50,7 @@ impl Audience {
 }
 
 /// The names of Users that are given by name or address, each once.
-pub async fn user_names(cluster: &mut Cluster, given: &[String]) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn user_names(cluster: &mut Cluster, given: &[String]) -> anyhow::Result<Vec<String>> {
     let mut all = Vec::new();
     for one in given {
         let name = names::user(cluster, one).await?;

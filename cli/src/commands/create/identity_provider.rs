@@ -67,7 +67,7 @@ fn group_rule(text: &str) -> Result<(String, String), String> {
 ///
 /// # Errors
 /// If the secret is missing, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { name, client_id, options, .. } = arguments;
     let tenant = arguments.entra.unwrap_or_default().to_string();
     let kind = match arguments {

@@ -117,7 +117,7 @@ fn parse_model(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// If its end is missing or out of range, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let end = end(arguments, SystemTime::now())?;
     let name = &arguments.name;
     let (key, token) = if arguments.rotate {

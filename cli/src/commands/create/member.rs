@@ -102,7 +102,7 @@ pub struct DeleteArguments {
 ///
 /// # Errors
 /// If one doesn't exist, or the server refuses.
-pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { members, dry_run } = arguments;
     let (given, place) = (members.names(cluster).await?, members.place());
     if let Some(group) = &members.group {
@@ -125,7 +125,7 @@ pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Res
 ///
 /// # Errors
 /// If one wasn't a member, or stays one in another way.
-pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
     let DeleteArguments { members, deletion } = arguments;
     let (given, place) = (members.names(cluster).await?, members.place());
     let (team, group) = (members.team.as_deref().unwrap_or_default(), members.group.as_deref().unwrap_or_default());

@@ -65,7 +65,7 @@ fn target(text: &str) -> Result<Target, String> {
 ///
 /// # Errors
 /// If the Service has it already or lacks a provider, or the server refuses.
-pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { name, options, .. } = arguments;
     let service = arguments.choice.name(cluster).await?;
     let allow = arguments.audience.allow(cluster).await?;
@@ -165,7 +165,7 @@ impl DeleteArguments {
 ///
 /// # Errors
 /// If one is missing, or the server refuses.
-pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
     let mut remove = |draft: &mut Draft, name: &str| {
         let Some(index) = draft.llm.models.iter().position(|model| model.name == name) else { return Ok(false) };
         let removed = draft.llm.models.remove(index);

@@ -55,7 +55,7 @@ impl Choice {
 }
 
 /// The Services with models. Those of teams are never chosen unasked, since their owners would see the keys and prompts.
-pub async fn outside_teams(cluster: &mut Cluster) -> anyhow::Result<Vec<Object>> {
+pub(crate) async fn outside_teams(cluster: &mut Cluster) -> anyhow::Result<Vec<Object>> {
     let namespaces = change::readable(cluster, Kind::Namespace).await?;
     let is_outside = |service: &Object| {
         let own = name::split_service(service.name()).1;
@@ -151,6 +151,6 @@ pub fn price(text: &str) -> Result<Price, String> {
 }
 
 /// The line with the URL for OpenAI's SDKs.
-pub async fn base_url(cluster: &Cluster, name: &str) -> String {
+pub(crate) async fn base_url(cluster: &Cluster, name: &str) -> String {
     format!("Base URL: {}/v1", service::url(cluster, name).await)
 }

@@ -34,7 +34,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the URL is missing, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { name, options, .. } = arguments;
     let (mut webhook, secret) = match &arguments.url {
         Some(url) => (json!({ "url": url }), None),

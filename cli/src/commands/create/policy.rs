@@ -31,7 +31,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let rule = |effect: &str, expression: &str| json!({ "effect": effect, "condition": { "match": expression } });
     let denials = arguments.deny.iter().map(|expression| rule("DENY", expression));
     let rules: Value = denials.chain(arguments.allow.iter().map(|expression| rule("ALLOW", expression))).collect();

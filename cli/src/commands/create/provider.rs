@@ -62,7 +62,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the Service has one of this name, or the server refuses.
-pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { name, options, .. } = arguments;
     let known = arguments.known()?;
     let service = arguments.choice.name(cluster).await?;
@@ -154,7 +154,7 @@ async fn secret_name(cluster: &mut Cluster, provider: &str, service: &str) -> St
 ///
 /// # Errors
 /// If another model has one as a target, or the server refuses.
-pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
     let mut secrets = std::collections::BTreeSet::new();
     let mut remove = |draft: &mut Draft, name: &str| {
         let Some(index) = draft.llm.providers.iter().position(|it| provider_name(it) == name) else { return Ok(false) };

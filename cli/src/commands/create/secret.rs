@@ -67,7 +67,7 @@ enum Type {
 ///
 /// # Errors
 /// If the value can't be read, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let (public, data) = arguments.content.read(&arguments.name, cluster.settings())?;
     let secret = Secret {
         metadata: Some(named(&arguments.name)),

@@ -54,7 +54,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If it exists already, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let name = arguments.namespace.service(&arguments.name)?;
     let (mut spec, allow) = (spec(arguments), arguments.audience.allow(cluster).await?);
     if let Some(allow) = &allow {
@@ -98,12 +98,12 @@ fn spec(arguments: &Arguments) -> Value {
 }
 
 /// The origin at which callers reach a public Service.
-pub async fn url(cluster: &Cluster, service: &str) -> String {
+pub(crate) async fn url(cluster: &Cluster, service: &str) -> String {
     origin(cluster, &name::hosts(service, cluster.domain()).public_fqdn).await
 }
 
 /// The origin of one of the cluster's hosts. A node that doesn't tell its public port is taken to use the API's.
-pub async fn origin(cluster: &Cluster, host: &str) -> String {
+pub(crate) async fn origin(cluster: &Cluster, host: &str) -> String {
     let page = Box::pin(cluster.logins(async |logins| logins.get_login_page(GetLoginPageRequest {}).await)).await;
     let port = page.ok().and_then(|page| Origin::parse(&page.public_url)?.effective_port());
     match port.unwrap_or(cluster.settings().address.1) {

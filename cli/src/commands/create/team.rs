@@ -59,7 +59,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { name, owner, owner_group, member, member_group, .. } = arguments;
     let mut team = json!({ "upstreams": arguments.upstream, "allowPeople": arguments.allow_people });
     team["sharedServices"] = arguments.share.iter().map(|name| json!({ "name": name })).collect();
@@ -89,7 +89,7 @@ pub struct DeleteArguments {
 ///
 /// # Errors
 /// If one is no team, or still has resources.
-pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
+pub(crate) async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
     let DeleteArguments { names, deletion } = arguments;
     let (budgets, mut changes) = (change::readable(cluster, Kind::Budget).await?, Vec::new());
     for name in names {
@@ -105,7 +105,7 @@ pub async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyho
 ///
 /// # Errors
 /// If there is no such team.
-pub async fn find(cluster: &mut Cluster, name: &str) -> anyhow::Result<Object> {
+pub(crate) async fn find(cluster: &mut Cluster, name: &str) -> anyhow::Result<Object> {
     let found = change::stored(cluster, Kind::Namespace, name).await?.filter(|namespace| Team::of(namespace).is_some());
     let text = format!("there is no team `{name}`; `octeliumctl get teams` lists them");
     Ok(found.ok_or_else(|| exit::Error::new(Exit::NotFound, text))?)

@@ -51,7 +51,7 @@ pub struct GroupArguments {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn user(cluster: &mut Cluster, arguments: &UserArguments) -> anyhow::Result<()> {
+pub(crate) async fn user(cluster: &mut Cluster, arguments: &UserArguments) -> anyhow::Result<()> {
     if arguments.name.contains('@') {
         return Err(UsageError(
             "a User's name can't be an address: run `octeliumctl create user NAME --email ADDRESS`".into(),
@@ -79,7 +79,7 @@ pub async fn user(cluster: &mut Cluster, arguments: &UserArguments) -> anyhow::R
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn group(cluster: &mut Cluster, arguments: &GroupArguments) -> anyhow::Result<()> {
+pub(crate) async fn group(cluster: &mut Cluster, arguments: &GroupArguments) -> anyhow::Result<()> {
     let spec = group::Spec {
         authorization: (!arguments.policy.is_empty())
             .then(|| group::spec::Authorization { policies: arguments.policy.clone(), ..Default::default() }),

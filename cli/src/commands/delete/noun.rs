@@ -48,7 +48,7 @@ pub enum Noun {
 ///
 /// # Errors
 /// If it doesn't exist, or the server refuses.
-pub async fn run(cluster: &mut Cluster, noun: &Noun) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, noun: &Noun) -> anyhow::Result<()> {
     match noun {
         Noun::Member(arguments) => Box::pin(member::delete(cluster, arguments)).await,
         Noun::Team(arguments) => Box::pin(team::delete(cluster, arguments)).await,

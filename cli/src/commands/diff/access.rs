@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Prints nothing if nobody does. The differences stand without it, so a refusal is only a warning.
-pub async fn print(cluster: &mut Cluster, request: CompareAccessRequest) -> anyhow::Result<()> {
+pub(crate) async fn print(cluster: &mut Cluster, request: CompareAccessRequest) -> anyhow::Result<()> {
     let compared = match cluster.control_patiently(async |control| control.compare_access(request.clone()).await).await
     {
         Ok(compared) => compared,

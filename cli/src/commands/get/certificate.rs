@@ -31,7 +31,11 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If no certificate covers one of the hosts, or the server refuses.
-pub async fn run(cluster: &mut Cluster, Arguments { hosts, view }: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    cluster: &mut Cluster,
+    Arguments { hosts, view }: &Arguments,
+    verb: Verb,
+) -> anyhow::Result<()> {
     let listed = cluster.control(async |control| control.list_certificates(ListCertificatesRequest {}).await).await?;
     let mut all = listed.certificates;
     if let Some(host) = hosts.iter().find(|host| !all.iter().any(|one| covers(one, host))) {

@@ -45,7 +45,7 @@ fn parse_type(text: &str) -> Result<Type, String> {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let request = ListEventsRequest {
         types: arguments.types.iter().copied().map(i32::from).collect(),
         team: arguments.team.clone().unwrap_or_default(),

@@ -36,7 +36,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let (kind, all) = match (&arguments.name, &arguments.team, &arguments.group) {
         (None, None, Some(group)) => (Kind::Group, list(cluster, "", group).await?),
         (None, Some(team), None) => (Kind::Namespace, list(cluster, team, "").await?),
@@ -72,7 +72,7 @@ fn in_group(member: &Membership) -> Vec<String> {
 ///
 /// # Errors
 /// If the server refuses.
-pub async fn list(cluster: &mut Cluster, team: &str, group: &str) -> anyhow::Result<Vec<Membership>> {
+pub(crate) async fn list(cluster: &mut Cluster, team: &str, group: &str) -> anyhow::Result<Vec<Membership>> {
     let mut all: Vec<Membership> = Vec::new();
     loop {
         let after = all.last().map(|last| last.user.clone()).unwrap_or_default();

@@ -16,7 +16,7 @@ const COLUMNS: [&str; 5] = ["Name", "Mode", "Access", "URL", "Description"];
 ///
 /// # Errors
 /// If other resources than all Services are named, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<()> {
     if *targets != Targets::Kinds(vec![Kind::Service]) {
         return Err(UsageError("--mine lists Services: write `get service --mine`".into()).into());
     }

@@ -48,7 +48,7 @@ struct Part {
 ///
 /// # Errors
 /// If there is no such model or Service, or the server refuses.
-pub async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     print(cluster, arguments, verb, "model", &["Name", "Service", "Targets", "Allow"], models_of).await
 }
 
@@ -56,7 +56,7 @@ pub async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) ->
 ///
 /// # Errors
 /// If there is no such provider or Service, or the server refuses.
-pub async fn providers(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn providers(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let columns = ["Name", "Service", "Type", "URL", "Secret", "Allow"];
     print(cluster, arguments, verb, "provider", &columns, |spec| providers_of(spec).iter().map(provider).collect())
         .await

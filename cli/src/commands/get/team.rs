@@ -25,7 +25,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no such team, or the server refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let mut all = Vec::new();
     if arguments.names.is_empty() {
         all = pages::all(cluster, Kind::Namespace, CommonListOptions::default(), None).await?.items;

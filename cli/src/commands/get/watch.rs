@@ -53,7 +53,7 @@ type Shown = BTreeMap<String, Object>;
 ///
 /// # Errors
 /// If the server refuses or is unreachable.
-pub async fn run(
+pub(crate) async fn run(
     cluster: &mut Cluster,
     arguments: &Arguments,
     targets: &Targets,

@@ -17,7 +17,7 @@ use crate::{
 ///
 /// # Errors
 /// If the Session still owes one. It is kept, so that a token for one use isn't lost.
-pub async fn second_factor(cluster: &mut Cluster) -> anyhow::Result<()> {
+pub(crate) async fn second_factor(cluster: &mut Cluster) -> anyhow::Result<()> {
     let program = crate::program();
     match obstacle(cluster).await.as_ref().and_then(rpc::Error::reason) {
         Some("AUTHENTICATOR_AUTHENTICATION_REQUIRED") => {
@@ -44,7 +44,7 @@ pub async fn second_factor(cluster: &mut Cluster) -> anyhow::Result<()> {
 }
 
 /// Registers this machine. The Session works without that, unless a Policy asks for a Device.
-pub async fn register_device(cluster: &mut Cluster) {
+pub(crate) async fn register_device(cluster: &mut Cluster) {
     if device::is_identified()
         && let Err(error) = device::register(cluster).await
     {
@@ -53,7 +53,7 @@ pub async fn register_device(cluster: &mut Cluster) {
 }
 
 /// Why the Session can't be used yet, if the server names a reason. Only `GetStatus` passes an owed factor.
-pub async fn obstacle(cluster: &mut Cluster) -> Option<rpc::Error> {
+pub(crate) async fn obstacle(cluster: &mut Cluster) -> Option<rpc::Error> {
     let asked = cluster.user(async |user| user.list_namespace(ListNamespaceOptions::default()).await).await;
     asked.err()?.downcast::<rpc::Error>().ok().filter(|error| error.reason().is_some())
 }

@@ -26,7 +26,7 @@ const DENIED: &str = "the log-in was denied in the browser";
 const EXPIRED: &str = "the code has expired; try again";
 
 /// Logs in through the browser. Only this process can redeem the token that comes back (PKCE).
-pub async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>) -> anyhow::Result<()> {
+pub(crate) async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>) -> anyhow::Result<()> {
     let mut verifier = vec![0; 32];
     rand::fill(&mut verifier).map_err(|_| anyhow!("the system's random number generator failed"))?;
     let callback = Callback::listen().await?;
@@ -48,7 +48,7 @@ pub async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>
 }
 
 /// Logs in by a device code.
-pub async fn by_code(cluster: &mut Cluster, scopes: Vec<String>) -> anyhow::Result<()> {
+pub(crate) async fn by_code(cluster: &mut Cluster, scopes: Vec<String>) -> anyhow::Result<()> {
     let request = BeginDeviceLoginRequest { scopes };
     let begun = cluster.logins(async |logins| logins.begin_device_login(request.clone()).await).await;
     let begun = begun.context("cannot log in")?;

@@ -42,7 +42,7 @@ impl Tools {
 ///
 /// # Errors
 /// If there is no such Service or User, no server of the Service responds, or the cluster refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
     let (mut listed, mut pinned, mut config) = (Tools::default(), Tools::default(), String::new());
     for user in arguments.users.iter().cloned().chain(arguments.users.is_empty().then(String::new)) {
         let request = PreviewToolsRequest { service: arguments.service.clone(), user, with_definitions: true };

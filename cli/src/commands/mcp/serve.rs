@@ -61,7 +61,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If the address is taken, or no server starts.
-pub async fn run(Arguments { listen, config, shared, limits, command }: &Arguments) -> anyhow::Result<()> {
+pub(crate) async fn run(Arguments { listen, config, shared, limits, command }: &Arguments) -> anyhow::Result<()> {
     let mut launches = match config {
         Some(path) => Launch::all_of(&Config::read(path)?),
         None => vec![Launch::new(command)],

@@ -35,7 +35,7 @@ pub struct Arguments {
 ///
 /// # Errors
 /// If there is no such Service or User, no server of the Service responds, or the cluster refuses.
-pub async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let request = PreviewToolsRequest {
         service: arguments.service.clone(),
         user: arguments.user.clone().unwrap_or_default(),

@@ -56,7 +56,7 @@ struct SavedServer {
 }
 
 /// `model`: the only one that the task may call. Values are TOML, whose strings are like JSON's.
-pub async fn codex(command: &mut Command, endpoints: &Endpoints, model: Option<&str>) -> anyhow::Result<()> {
+pub(crate) async fn codex(command: &mut Command, endpoints: &Endpoints, model: Option<&str>) -> anyhow::Result<()> {
     let saved = saved_servers(command).await.context("cannot read Codex's MCP servers with `codex mcp list --json`")?;
     let mut servers: BTreeMap<_, _> = saved.iter().map(|server| (server.name.clone(), server.disabled())).collect();
     for (mut name, url) in endpoints.mcp_servers() {

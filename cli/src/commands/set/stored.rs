@@ -11,7 +11,7 @@ use crate::session::Authenticated;
 const BYTES_MAX: usize = 16 << 20;
 
 /// Gets one resource. The name of the ClusterConfig is empty, as its request is.
-pub async fn get(channel: Authenticated, kind: Kind, name: &str) -> Result<Response<Bytes>, Status> {
+pub(crate) async fn get(channel: Authenticated, kind: Kind, name: &str) -> Result<Response<Bytes>, Status> {
     let mut client = Grpc::new(channel).max_decoding_message_size(BYTES_MAX);
     client.ready().await.map_err(|error| Status::from_error(error.into()))?;
     let options = GetOptions { name: name.to_owned(), ..GetOptions::default() };

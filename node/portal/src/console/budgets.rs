@@ -59,7 +59,7 @@ fn source(budget: &RateLimit) -> (Kind, &str) {
     budget::name_of(&budget.plugin).map_or((Kind::Service, budget.service.as_str()), |name| (Kind::Budget, name))
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (search, mut page) = (Search::of(console, "", "Search budgets"), lists::page(console, "page"));
     let list = loop {
         let (search, applies_to) = (search.value.clone(), console.parameter("for"));

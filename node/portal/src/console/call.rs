@@ -54,7 +54,7 @@ pub fn link(id: &str) -> String {
     url("/console/call", &[("id", id)])
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let id = records::pasted_id(&console.parameter("id"));
     if id.is_empty() {
         return Ok(crate::page::redirect("/console/traffic"));

@@ -63,7 +63,7 @@ pub struct Entry {
     rollback: String,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let [id, kind, name, search, page_token] = ["id", "kind", "name", "q", "before"].map(|it| console.parameter(it));
     // A name alone doesn't tell which resource is meant.
     let (name, search) = if kind.is_empty() && !name.is_empty() { (String::new(), name) } else { (name, search) };

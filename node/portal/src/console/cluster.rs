@@ -69,7 +69,7 @@ struct Tunnel {
     since: String,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (cluster, certificates, tunnels) = tokio::join!(
         console.read(api::GET_CLUSTER, GetClusterRequest::default()),
         console.read(api::LIST_CERTIFICATES, ListCertificatesRequest::default()),

@@ -99,7 +99,7 @@ fn list_link(console: &Console) -> String {
     url("/console/resources", &[("kind", &console.parameter("kind"))])
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let Some((kind, name)) = subject(console) else {
         require_apply(console).await?;
         let text = match chosen_kind(console)? {
@@ -126,7 +126,7 @@ pub async fn show(console: &Console) -> Outcome {
     Ok(console.page_every(0, &title(console), &Yaml::text("Manifest", &text)))
 }
 
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     require_apply(console).await?;
     let (draft, step) = (Draft::sent(console), console.field("step"));
     let items = match (step.as_str(), subject(console)) {

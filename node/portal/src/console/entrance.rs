@@ -54,7 +54,7 @@ pub async fn is_logged_in(logins: Logins, headers: HeaderMap) -> bool {
 }
 
 /// Whether any page of the console is for this Session.
-pub async fn is_open_to(api: &Api, session: &SessionEntry) -> bool {
+pub(crate) async fn is_open_to(api: &Api, session: &SessionEntry) -> bool {
     let Some(token) = session.tokens.first() else { return false };
     !sections::open_to(api, CallingToken { session: session.uid, id: token.id }).await.is_empty()
 }

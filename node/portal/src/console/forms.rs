@@ -51,7 +51,7 @@ struct Buttons {
 }
 
 /// The buttons above this page. It is empty if the page has none, or the visitor may use none.
-pub async fn buttons(console: &Console) -> Html {
+pub(crate) async fn buttons(console: &Console) -> Html {
     let all: &[Task] = match console.path.as_str() {
         // The page is about one resource.
         _ if !console.parameter("name").is_empty() => &[],

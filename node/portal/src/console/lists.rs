@@ -24,7 +24,7 @@ pub const BY_NAME: OrderBy = OrderBy { r#type: Type::Name as i32, mode: Mode::As
 pub const NEWEST_FIRST: OrderBy = OrderBy { r#type: Type::CreatedAt as i32, mode: Mode::Desc as i32 };
 
 /// The page that the parameters `page` and `q` ask for, or the first if the list has become too short for it.
-pub async fn read<Q: Message, A: Message + Default>(
+pub(crate) async fn read<Q: Message, A: Message + Default>(
     console: &Console,
     method: Method<Q, A>,
     order: OrderBy,

@@ -87,7 +87,7 @@ struct Tool {
     latency: String,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     match console.parameter("by").as_str() {
         "payer" | "group" => return Ok(page::redirect("/console/spending?by=payer")),
         by @ ("key" | "end-user") => return Ok(page::redirect(&url("/console/spending", &[("by", by)]))),

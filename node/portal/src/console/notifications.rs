@@ -64,7 +64,7 @@ struct Row {
     test: Option<Html>,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (search, page) = (console.parameter("q"), lists::page(console, "page"));
     let chosen = Type::from_str_name(&console.parameter("type"));
     let request = ListEventsRequest {
@@ -95,7 +95,7 @@ pub async fn show(console: &Console) -> Outcome {
 }
 
 /// Sends a test message, and shows the page with the result.
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     let name = console.field("name");
     let testing = async {
         // A visitor who may not test gets the call's own denial, and uses up no form.

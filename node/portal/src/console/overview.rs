@@ -92,7 +92,7 @@ struct CauseRow {
     bar: Html,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (traffic, attention) = tokio::join!(read_traffic(console, range_seconds(console)), Attention::gather(console));
     let services = traffic.iter().flat_map(|traffic| &traffic.services).filter(|of| !of.service.is_empty());
     let causes = traffic.as_ref().map_or(&[][..], |traffic| &traffic.causes);
@@ -121,7 +121,7 @@ fn range_seconds(console: &Console) -> u32 {
 }
 
 /// The figures and charts of one Service. They are empty if the User may not see them.
-pub async fn of_service(console: &Console, name: &str) -> Html {
+pub(crate) async fn of_service(console: &Console, name: &str) -> Html {
     read(console, range_seconds(console), vec![name.to_owned()])
         .await
         .map(|traffic| Html::of(&Charts::of(console, &traffic)))
@@ -129,7 +129,7 @@ pub async fn of_service(console: &Console, name: &str) -> Html {
 }
 
 /// The figures of all Services.
-pub async fn read_traffic(console: &Console, since_seconds: u32) -> Option<GetTrafficResponse> {
+pub(crate) async fn read_traffic(console: &Console, since_seconds: u32) -> Option<GetTrafficResponse> {
     read(console, since_seconds, Vec::new()).await
 }
 

@@ -155,7 +155,7 @@ async fn tabs(console: &Console) -> (Vec<&'static Tab>, &'static Tab) {
     (open, chosen.unwrap_or(&TABS[0]))
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (open, tab) = tabs(console).await;
     let (action, name) = (console.parameter("action"), console.parameter("name"));
     if action.is_empty() {
@@ -182,7 +182,7 @@ fn describe(tab: &Tab, action: &str, name: &str) -> Result<(&'static str, &'stat
 }
 
 /// Does what was confirmed, and shows the list.
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     let (action, name) = (console.field("action"), console.field("name"));
     let (action, name) = (action.as_str(), name.as_str());
     let (open, tab) = tabs(console).await;

@@ -42,7 +42,7 @@ pub fn chosen_kind(console: &Console) -> Result<Option<Kind>, Failure> {
     }
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let mut kinds = Kind::WRITTEN.to_vec();
     kinds.sort_by_key(|kind| (*kind != Kind::Service, kind.name()));
     let questions: Vec<_> = kinds.iter().map(|kind| ("list", *kind, "")).collect();

@@ -70,7 +70,7 @@ fn request(console: &Console) -> Result<ListAccessRequest, Failure> {
     Ok(ListAccessRequest { service, user, team, with_last_uses: true, unused_since, ..ListAccessRequest::default() })
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let request = ListAccessRequest { page_token: console.parameter("after"), page_size: HOLDERS, ..request(console)? };
     let found = console.call(LIST_ACCESS, request.clone()).await;
     let is_refused = found.is_err();
@@ -140,7 +140,7 @@ impl Holder {
     }
 }
 
-pub async fn download(console: &Console) -> Outcome {
+pub(crate) async fn download(console: &Console) -> Outcome {
     let (mut request, mut text) = (request(console)?, review::CSV_HEADER.to_owned());
     loop {
         let ListAccessResponse { holders, next_page_token, .. } = console.call(LIST_ACCESS, request.clone()).await?;

@@ -50,14 +50,14 @@ fn back(console: &Console) -> String {
 /// The link that undoes a revision's changes of this kind and name, or all of them if both are empty.
 ///
 /// Only a dry run tells whether it works: later changes can stand in the way, and so can the visitor's own access.
-pub async fn offer(console: &Console, [id, kind, name]: [&str; 3]) -> Result<String, Failure> {
+pub(crate) async fn offer(console: &Console, [id, kind, name]: [&str; 3]) -> Result<String, Failure> {
     let request = RollbackRequest { id: id.to_owned(), dry_run: true, kind: kind.to_owned(), name: name.to_owned() };
     console.send(api::ROLLBACK, request, Need::AnswerIfAllowed).await?;
     Ok(url("/console/rollback", &[("id", id), ("kind", kind), ("name", name)]))
 }
 
 /// Labels and links of the changes that can be undone alone.
-pub async fn offer_parts(console: &Console, revision: &Revision) -> Vec<(String, String)> {
+pub(crate) async fn offer_parts(console: &Console, revision: &Revision) -> Vec<(String, String)> {
     let mut parts = Vec::new();
     if revision.changes.len() <= RESOURCES_MAX {
         for change in revision.changes.iter().filter(|change| change.obstacle.is_empty()) {
@@ -74,7 +74,7 @@ pub fn reason(failure: &Failure) -> &str {
     &failure.message[..starts.min().unwrap_or(failure.message.len())]
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let planned = match console.call(api::ROLLBACK, request(console, true)).await {
         Ok(planned) => planned,
         Err(failure) => return refused(console, failure),
@@ -86,7 +86,7 @@ pub async fn show(console: &Console) -> Outcome {
 }
 
 /// The API refuses if a resource has changed since the revision, so this does just what was shown.
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     let acting = async {
         console.call(api::ROLLBACK, request(console, true)).await?;
         console.once().await?;

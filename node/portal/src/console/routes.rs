@@ -19,7 +19,8 @@ macro_rules! routes {
     (@large) => { false };
     (@large large) => { true };
     ($($method:ident $path:literal in $section:literal => $($page:ident)::+ $(($size:ident))?,)*) => {
-        static ALL: &[Route] = &[$(Route {
+        // A static would have every page compiled again for the unit tests.
+        const ALL: &[Route] = &[$(Route {
             method: Method::$method,
             path: $path,
             section: $section,

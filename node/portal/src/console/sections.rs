@@ -116,7 +116,7 @@ pub static ALL: &[Section] = &[
     },
 ];
 
-pub async fn open_to(api: &Api, caller: CallingToken) -> Vec<&'static Section> {
+pub(crate) async fn open_to(api: &Api, caller: CallingToken) -> Vec<&'static Section> {
     let mut asking = Vec::new();
     for section in ALL {
         asking.push(if_open(api, caller, section));

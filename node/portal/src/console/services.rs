@@ -91,7 +91,7 @@ struct Detail {
     owned: Prose,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let name = console.parameter("name");
     if name.is_empty() { list(console).await } else { detail(console, name).await }
 }

@@ -159,7 +159,7 @@ async fn count_users(console: &Console) -> u32 {
     list.and_then(|list| list.list_response_meta).map_or(0, |meta| meta.total_count)
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let report = Report::of(console)?;
     let Report { month, column, .. } = report;
     let months = async {
@@ -263,7 +263,7 @@ fn table(
 }
 
 /// All rows of the report, as `octeliumctl get usage -o csv` prints them.
-pub async fn download(console: &Console) -> Outcome {
+pub(crate) async fn download(console: &Console) -> Outcome {
     let Report { month, column, request } = Report::of(console)?;
     let by = request.by.clone();
     // It allows a large answer. One month has a single page.

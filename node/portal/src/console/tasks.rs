@@ -22,7 +22,7 @@ async fn visitor(console: &Console) -> Visitor<'_> {
     }
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (id, before, visitor) = (console.parameter("id"), console.parameter("before"), visitor(console).await);
     if id.is_empty() {
         // The search for ended tasks may open every file's index, so it isn't repeated.
@@ -33,6 +33,6 @@ pub async fn show(console: &Console) -> Outcome {
     Ok(console.page_every(update_seconds, &details.title, &details))
 }
 
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     Ok(page::redirect(&visitor(console).await.act(&console.field("id"), &console.field("do")).await?))
 }

@@ -47,7 +47,7 @@ struct Found {
     pager: Pager,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let query = Query::read(console);
     let (found, failure) = match query.search(console).await {
         Ok(answer) => (Some(Found::of(console, answer)), None),

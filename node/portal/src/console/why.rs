@@ -57,7 +57,7 @@ struct Part {
     value: String,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let id = crate::records::pasted_id(&console.parameter("id"));
     let page = |answer| console.page_every(0, "Why", &Why { id: id.clone(), answer });
     if id.is_empty() {

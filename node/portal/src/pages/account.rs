@@ -133,7 +133,7 @@ fn card(visit: &Visit, route: &Route) -> Card {
     }
 }
 
-pub async fn services(visit: &mut Visit) -> Outcome {
+pub(crate) async fn services(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::default()) };
     let search = visit.parameter("q").filter(|text| text.len() <= SEARCH_BYTES_MAX).unwrap_or_default();
     let (wanted, mut routes) = (search.trim().to_lowercase(), visit.logins.services(&session).await?);
@@ -183,7 +183,7 @@ fn session_row(session: Session, present: &str, label_of: impl Fn(&String) -> St
     }
 }
 
-pub async fn sessions(visit: &mut Visit) -> Outcome {
+pub(crate) async fn sessions(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/sessions")) };
     let now = visit.logins.now_unix();
     let all = visit.logins.sessions(&session).into_iter().rev();
@@ -196,7 +196,7 @@ pub async fn sessions(visit: &mut Visit) -> Outcome {
 }
 
 /// Ends the Session that the form names, or else all.
-pub async fn end_sessions(visit: &mut Visit) -> Outcome {
+pub(crate) async fn end_sessions(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/sessions")) };
     let name = Some(visit.field("name")).filter(|name| !name.is_empty());
     visit.logins.end_sessions(&session, name.as_deref()).await?;
@@ -233,7 +233,7 @@ fn usage_row(usage: &control::Usage, money: Dollars) -> UsageRow {
     }
 }
 
-pub async fn usage(visit: &mut Visit) -> Outcome {
+pub(crate) async fn usage(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/usage")) };
     let usage = visit.logins.usage(&session).await?;
     let money = Dollars::fitting(usage.rows.iter().map(|row| row.micro_dollars));

@@ -70,12 +70,12 @@ async fn serve(visit: &mut Visit, work: impl FnOnce(Site, &Documentation<'_>) ->
     Ok(response.map(|bytes| Bytes::from_owner(Sending { bytes, _place: place })))
 }
 
-pub async fn list(visit: &mut Visit) -> Outcome {
+pub(crate) async fn list(visit: &mut Visit) -> Outcome {
     let query = index::Query::of(visit);
     serve(visit, move |site, api| Ok(html(&site.frame.origin.clone(), &index::Index::of(site, api, query)))).await
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let id = visit.parameter("id").unwrap_or_default();
     let page = move |site: Site, api: &Documentation<'_>| {
         let found = api.document.operations().iter().position(|it| *it.id == *id && api.allows(it));
@@ -84,7 +84,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     serve(visit, page).await
 }
 
-pub async fn download(visit: &mut Visit) -> Outcome {
+pub(crate) async fn download(visit: &mut Visit) -> Outcome {
     serve(visit, |site, api| document(&site.service, api)).await
 }
 

@@ -135,7 +135,7 @@ fn note(approval: &Approval, obstacle: Option<&Obstacle>) -> String {
     }
 }
 
-pub async fn list(visit: &mut Visit) -> Outcome {
+pub(crate) async fn list(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(LIST)) };
     let all = visit.logins.approvals(&session, true).await;
     let all = all.map_err(|status| Reason::Unavailable.because(status.message()))?;
@@ -165,7 +165,7 @@ fn failure(visit: &mut Visit, error: DecisionError) -> Outcome {
     Err(refusal)
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     visit.flow = Flow::to(&visit.request.path);
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     let Review { mut approval, obstacle, challenge } = match visit.logins.review(&session, &id_of(visit)).await {
@@ -196,7 +196,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &page))
 }
 
-pub async fn decide(visit: &mut Visit) -> Outcome {
+pub(crate) async fn decide(visit: &mut Visit) -> Outcome {
     visit.flow = Flow::to(&visit.request.path);
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     let [answer, state, response, reason] = ["answer", "state", "response", "reason"].map(|name| visit.field(name));

@@ -37,7 +37,7 @@ fn answered(visit: &Visit, is_approved: bool) -> Response {
     notice::done(visit, title, text, ("Go to the portal", "/".to_owned()))
 }
 
-pub async fn show_client(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show_client(visit: &mut Visit) -> Outcome {
     Callback::parse(&visit.flow.client)?;
     if visit.member()?.is_none() {
         return visit.continue_with(&visit.flow);
@@ -46,7 +46,7 @@ pub async fn show_client(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &Client { frame, action: visit.flow.at("/callback/success/approval") }))
 }
 
-pub async fn answer_client(visit: &mut Visit) -> Outcome {
+pub(crate) async fn answer_client(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     match visit.field("answer") == "approve" {
         true => Ok(visit.go_to(&visit.logins.approve_client(&session, &visit.flow.client).await?)),
@@ -62,14 +62,14 @@ fn device_page(visit: &Visit, code: String, request: Option<DeviceRequest>) -> O
 }
 
 /// The code must be typed. In a link, it could be anybody's.
-pub async fn show_device(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show_device(visit: &mut Visit) -> Outcome {
     match visit.member()? {
         Some(_) => device_page(visit, String::new(), None),
         None => visit.continue_with(&Flow::to("/device")),
     }
 }
 
-pub async fn answer_device(visit: &mut Visit) -> Outcome {
+pub(crate) async fn answer_device(visit: &mut Visit) -> Outcome {
     visit.flow = Flow::to("/device");
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     let (code, answer) = (visit.field("code"), visit.field("answer"));

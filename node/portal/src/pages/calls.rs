@@ -52,7 +52,7 @@ struct Call {
     facts: Vec<(&'static str, String)>,
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let parameter = |name: &str| visit.parameter(name).unwrap_or_default().trim().to_owned();
     let (id, query) = (records::pasted_id(&parameter("id")), Filters::read(parameter));
     let Some(session) = visit.member()? else {

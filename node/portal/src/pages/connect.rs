@@ -41,7 +41,7 @@ struct Row {
     began: String,
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let here = Flow::to(format!("{}?{}", visit.request.path, visit.request.query).trim_end_matches('?'));
     let back = std::mem::replace(&mut visit.flow, here).redirect;
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
@@ -54,7 +54,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &Connect { frame, offer }))
 }
 
-pub async fn callback(visit: &mut Visit) -> Outcome {
+pub(crate) async fn callback(visit: &mut Visit) -> Outcome {
     let session = visit.member()?.ok_or_else(|| Reason::SessionEnded.because("the callback came without a log-in"))?;
     let connecting =
         visit.logins.connecting(&visit.browser, &session, &visit.parameter("state").unwrap_or_default())?;
@@ -76,7 +76,7 @@ pub async fn callback(visit: &mut Visit) -> Outcome {
     Ok(notice::done(visit, "Connected", &text, ("See your connections", "/connections".to_owned())))
 }
 
-pub async fn list(visit: &mut Visit) -> Outcome {
+pub(crate) async fn list(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/connections")) };
     let now = visit.logins.now_unix();
     let rows = visit.logins.connections(&session).into_iter().map(|(handle, one)| Row {
@@ -92,7 +92,7 @@ pub async fn list(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &Connections { frame: Frame::tab(visit, "Connections", "/connections"), rows }))
 }
 
-pub async fn end(visit: &mut Visit) -> Outcome {
+pub(crate) async fn end(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/connections")) };
     visit.logins.disconnect(&session, &visit.field("name")).await?;
     Ok(page::redirect("/connections"))

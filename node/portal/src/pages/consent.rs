@@ -41,7 +41,7 @@ fn choose_service(visit: &Visit, choices: Vec<ServiceChoice>) -> Response {
 }
 
 /// Shows the question, or takes the answer.
-pub async fn ask(visit: &mut Visit) -> Outcome {
+pub(crate) async fn ask(visit: &mut Visit) -> Outcome {
     // The query is the client's, whatever names it has.
     visit.flow = Flow::default();
     let request = Authorization::parse(&visit.request.query)?;

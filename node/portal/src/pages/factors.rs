@@ -98,7 +98,7 @@ pub fn prove_first(visit: &Visit, path: &str) -> Outcome {
     visit.continue_with(&Flow { needs_recent_proof: true, ..Flow::to(path) })
 }
 
-pub async fn list(visit: &mut Visit) -> Outcome {
+pub(crate) async fn list(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(LIST)) };
     let (factors, now) = (visit.logins.factors(&session), visit.logins.now_unix());
     let row = |factor: &Factor| {
@@ -137,7 +137,7 @@ pub async fn list(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &page))
 }
 
-pub async fn ask(visit: &mut Visit) -> Outcome {
+pub(crate) async fn ask(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.session()? else { return visit.continue_with(&visit.flow) };
     let factors = visit.logins.factors(&session);
     if !factors.iter().any(Factor::counts) {
@@ -156,7 +156,7 @@ pub async fn ask(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &page))
 }
 
-pub async fn verify(visit: &mut Visit) -> Outcome {
+pub(crate) async fn verify(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.session()? else { return visit.continue_with(&visit.flow) };
     let shown = match visit.field("response").as_str() {
         "" => visit.logins.show_code(&session, &visit.field("code")).await,
@@ -177,7 +177,7 @@ pub async fn verify(visit: &mut Visit) -> Outcome {
     }
 }
 
-pub async fn offer(visit: &mut Visit) -> Outcome {
+pub(crate) async fn offer(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.session()? else { return visit.continue_with(&visit.flow) };
     let factors = visit.logins.factors(&session);
     let owes_one = login::is_owed(session.authenticator_action) && factors.iter().any(Factor::counts);
@@ -200,7 +200,7 @@ pub async fn offer(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &page))
 }
 
-pub async fn add(visit: &mut Visit) -> Outcome {
+pub(crate) async fn add(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.session()? else { return visit.continue_with(&visit.flow) };
     let [state, response, code, label] = ["state", "response", "code", "label"].map(|name| visit.field(name));
     let added = match response.is_empty() {
@@ -225,14 +225,14 @@ fn recovery_page(visit: &Visit, codes: Vec<String>, next: String) -> Outcome {
     Ok(page::show(visit, &Recovery { frame: Frame::of(visit, "Save your recovery codes"), codes, next }))
 }
 
-pub async fn skip(visit: &mut Visit) -> Outcome {
+pub(crate) async fn skip(visit: &mut Visit) -> Outcome {
     if let Some(session) = visit.member()? {
         visit.logins.skip_factor(&session).await?;
     }
     visit.continue_with(&visit.flow)
 }
 
-pub async fn remove(visit: &mut Visit) -> Outcome {
+pub(crate) async fn remove(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()?.filter(|session| visit.has_recent_proof(session)) else {
         return prove_first(visit, LIST);
     };
@@ -240,7 +240,7 @@ pub async fn remove(visit: &mut Visit) -> Outcome {
     Ok(page::redirect(LIST))
 }
 
-pub async fn renew_recovery(visit: &mut Visit) -> Outcome {
+pub(crate) async fn renew_recovery(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()?.filter(|session| visit.has_recent_proof(session)) else {
         return prove_first(visit, LIST);
     };

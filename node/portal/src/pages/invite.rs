@@ -17,11 +17,11 @@ struct Invite {
     opened: Option<(String, Challenge)>,
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &Invite { frame: Frame::of(visit, "Your invitation"), opened: None }))
 }
 
-pub async fn open(visit: &mut Visit) -> Outcome {
+pub(crate) async fn open(visit: &mut Visit) -> Outcome {
     let token = visit.field("token");
     let token = token.trim().rsplit('#').next().unwrap_or_default();
     let (user, challenge) = visit.logins.open_invitation(&visit.browser, token).await?;
@@ -29,7 +29,7 @@ pub async fn open(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &Invite { frame, opened: Some((token.to_owned(), challenge)) }))
 }
 
-pub async fn accept(visit: &mut Visit) -> Outcome {
+pub(crate) async fn accept(visit: &mut Visit) -> Outcome {
     let [token, state, response] = ["token", "state", "response"].map(|name| visit.field(name));
     match visit.logins.accept_invitation(&visit.browser, &token, &state, &response).await {
         Ok(logged_in) => visit.log_in(logged_in),

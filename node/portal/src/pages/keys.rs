@@ -118,14 +118,14 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<St
     Ok(page::show(visit, &page))
 }
 
-pub async fn list(visit: &mut Visit) -> Outcome {
+pub(crate) async fn list(visit: &mut Visit) -> Outcome {
     match visit.member()? {
         Some(session) => page(visit, &session, None).await,
         None => visit.continue_with(&Flow::to(PATH)),
     }
 }
 
-pub async fn create(visit: &mut Visit) -> Outcome {
+pub(crate) async fn create(visit: &mut Visit) -> Outcome {
     visit.flow = Flow::to(PATH);
     let Some(session) = visit.member()?.filter(|session| visit.has_recent_proof(session)) else {
         return prove_first(visit, PATH);
@@ -161,7 +161,7 @@ fn out_of_reach(team: Team<'_>, services: &[&str]) -> Option<String> {
     ))
 }
 
-pub async fn delete(visit: &mut Visit) -> Outcome {
+pub(crate) async fn delete(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(PATH)) };
     visit.logins.delete_key(&session, &visit.field("name")).await?;
     Ok(page::redirect(PATH))

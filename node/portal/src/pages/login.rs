@@ -62,7 +62,7 @@ fn needed(visit: &Visit, handshake: Option<&Handshake>) -> Assurance {
     }
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let handshake = handshake(visit)?;
     // A Service's host tells a blocked person why, at the URL that they opened.
     let session =
@@ -148,7 +148,7 @@ fn choose(visit: &Visit, handshake: Option<Handshake>) -> Outcome {
 }
 
 /// Sends the browser to a provider. A link, not a form: `form-action` would block the redirect.
-pub async fn start(visit: &mut Visit) -> Outcome {
+pub(crate) async fn start(visit: &mut Visit) -> Outcome {
     let (provider, trial) = (visit.parameter("provider").unwrap_or_default(), visit.parameter("trial"));
     visit.provider =
         visit.logins.choices().into_iter().map(|choice| choice.name).find(|name| *name == provider).unwrap_or_default();
@@ -162,7 +162,7 @@ pub async fn start(visit: &mut Visit) -> Outcome {
     Ok(page::redirect(&visit.logins.begin(&visit.browser, begin).await?))
 }
 
-pub async fn callback(visit: &mut Visit) -> Outcome {
+pub(crate) async fn callback(visit: &mut Visit) -> Outcome {
     let attempt = visit.parameter("state").and_then(|state| visit.logins.attempt(&state));
     let attempt = attempt.ok_or_else(|| Reason::Invalid.because("the callback's `state` is missing or damaged"))?;
     (visit.flow, visit.provider) = (Flow::parse(&attempt.flow), attempt.provider.clone());
@@ -194,7 +194,7 @@ pub async fn callback(visit: &mut Visit) -> Outcome {
     visit.continue_with(&visit.flow)
 }
 
-pub async fn passkey(visit: &mut Visit) -> Outcome {
+pub(crate) async fn passkey(visit: &mut Visit) -> Outcome {
     let logged_in =
         visit.logins.log_in_by_passkey(&visit.browser, &visit.field("state"), &visit.field("response")).await?;
     visit.log_in(logged_in);

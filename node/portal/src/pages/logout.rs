@@ -19,7 +19,7 @@ struct Logout {
     action: String,
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let title = if visit.flow.is_switch { "Use another account" } else { "Log out" };
     match &visit.browser.session {
         Some(_) => Ok(page::show(visit, &Logout { frame: Frame::of(visit, title), action: visit.flow.at("/logout") })),
@@ -33,7 +33,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     }
 }
 
-pub async fn end(visit: &mut Visit) -> Outcome {
+pub(crate) async fn end(visit: &mut Visit) -> Outcome {
     let at_provider = match &visit.browser.session {
         Some(session) => visit.logins.log_out(session).await?,
         None => None,
@@ -47,7 +47,7 @@ pub async fn end(visit: &mut Visit) -> Outcome {
 }
 
 /// A provider's back-channel log-out. Its token is the only proof, and every failure gets 400 (§2.8 of that standard).
-pub async fn by_provider(visit: &mut Visit, provider: String) -> Response {
+pub(crate) async fn by_provider(visit: &mut Visit, provider: String) -> Response {
     visit.step = "backchannel";
     visit.set_no_cookies();
     let token = visit.field("logout_token");

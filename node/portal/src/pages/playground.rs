@@ -124,7 +124,7 @@ async fn bench(visit: &Visit, chosen: &str) -> Result<Option<Bench>, Refusal> {
     }))
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     visit.flow = service::return_here(visit);
     let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
     let services = visit.logins.services(&session).await?;
@@ -152,7 +152,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::html_allowing(StatusCode::OK, &visit.logins.origin(), "; connect-src 'self'", &page))
 }
 
-pub async fn call(visit: &mut Visit) -> Outcome {
+pub(crate) async fn call(visit: &mut Visit) -> Outcome {
     let target = service::target(visit, &visit.field("service"))?;
     let target = target.ok_or_else(|| Reason::SessionEnded.because("the playground's call has no Session"))?;
     let is_name = |name: &str| (1..=NAME_BYTES_MAX).contains(&name.len());

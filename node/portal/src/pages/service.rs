@@ -211,7 +211,7 @@ fn login_options(visit: &Visit, api_has_own_ca: bool) -> String {
     format!("--domain {}{address}{ca}", visit.logins.routes().domain)
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     visit.flow = return_here(visit);
     let Some(target) = target(visit, apis::split(PATH, &visit.request.path).unwrap_or_default().0)? else {
         return visit.continue_with(&visit.flow);
@@ -273,7 +273,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page::show(visit, &page))
 }
 
-pub async fn download_ca(visit: &mut Visit) -> Outcome {
+pub(crate) async fn download_ca(visit: &mut Visit) -> Outcome {
     let Some(target) = target(visit, apis::split(PATH, &visit.request.path).unwrap_or_default().0)? else {
         return visit.continue_with(&return_here(visit));
     };

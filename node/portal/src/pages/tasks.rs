@@ -59,7 +59,7 @@ fn failed(visit: &Visit, id: String, failure: &Failure) -> Response {
     with_status(failure, page::show(visit, &page))
 }
 
-pub async fn show(visit: &mut Visit) -> Outcome {
+pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let [id, before] = ["id", "before"].map(|name| visit.parameter(name).unwrap_or_default().trim().to_owned());
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(&link(&id))) };
     let visitor = visitor(visit, &session);
@@ -73,7 +73,7 @@ pub async fn show(visit: &mut Visit) -> Outcome {
     Ok(page.map_or_else(|failure| failed(visit, id, &failure), |page| page::show(visit, &page)))
 }
 
-pub async fn act(visit: &mut Visit) -> Outcome {
+pub(crate) async fn act(visit: &mut Visit) -> Outcome {
     let id = visit.field("id");
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(&link(&id))) };
     let done = visitor(visit, &session).act(&id, &visit.field("do")).await;

@@ -26,7 +26,7 @@ fn key(context: &Context) -> String {
 }
 
 /// Reads the CA's directory, and opens or creates the account.
-pub async fn connect(context: &Context) -> Result<Account, Failure> {
+pub(crate) async fn connect(context: &Context) -> Result<Account, Failure> {
     let (acme, key) = (&context.settings.acme, key(context));
     let builder = Account::builder_with_http(Box::new(Transport(Arc::new(context.client(acme.tls.as_ref())?))));
     let mailto = format!("mailto:{}", acme.email);
@@ -70,7 +70,7 @@ pub async fn connect(context: &Context) -> Result<Account, Failure> {
 }
 
 /// Lets the next connection create a new account.
-pub async fn forget(context: &Context) {
+pub(crate) async fn forget(context: &Context) {
     context.commit(&[Edit::DeleteKey(&key(context))]).await;
 }
 

@@ -37,13 +37,13 @@ const REPLICATED_WITHIN: Duration = Duration::from_secs(5);
 const REPLACING_FAILURES_MAX: u32 = 3;
 
 /// Runs a conversation with the CA. `instant-acme` panics at some responses, such as a directory with a broken URL.
-pub async fn guarded<T>(talk: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(crate) async fn guarded<T>(talk: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let ended = AssertUnwindSafe(Box::pin(talk)).catch_unwind().await;
     ended.unwrap_or_else(|_| Err(Failure::new(Cause::Refused, "the CA's response can't be used")))
 }
 
 /// Makes one attempt. A failure is in the log when this returns.
-pub async fn attempt(context: &Context, account: &Account, subject: &Subject) -> Result<Certificate, Cause> {
+pub(crate) async fn attempt(context: &Context, account: &Account, subject: &Subject) -> Result<Certificate, Cause> {
     let mut progress = context.progress_or_new(&subject.key());
     let is_in_domain = subject.names().all(|name| name::is_within(name, context.node.certificates.domain()));
     let methods =
@@ -80,7 +80,7 @@ pub async fn attempt(context: &Context, account: &Account, subject: &Subject) ->
 }
 
 /// Forgets the order of a certificate that isn't needed any more. A pause that the CA asked for stays, as the name may return.
-pub async fn abandon(context: &Context, subject: &Subject) {
+pub(crate) async fn abandon(context: &Context, subject: &Subject) {
     if let Some(order) = Progress::read(&context.control, &subject.key()).and_then(|progress| progress.order) {
         remove_records(context, &order.records).await;
     }

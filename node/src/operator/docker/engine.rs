@@ -178,7 +178,7 @@ impl Engine {
 }
 
 /// One request over HTTP/1.1. The connection ends when the set with its task is dropped.
-pub async fn send(
+pub(crate) async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     mut request: Builder,
     body: Option<&Value>,

@@ -55,7 +55,7 @@ pub fn path(data_dir: &Path, namespace: Option<&str>) -> PathBuf {
 }
 
 /// `None` if the file is missing, or can't be used.
-pub async fn load(file: PathBuf) -> Option<Vec<Change>> {
+pub(crate) async fn load(file: PathBuf) -> Option<Vec<Change>> {
     let loading = spawn_blocking(move || {
         let read = file.exists().then(|| read(&file))?;
         read.inspect_err(|error| tracing::warn!(file = %file.display(), %error, "stored endpoints are ignored")).ok()
@@ -77,7 +77,7 @@ fn read(file: &Path) -> Result<Vec<Change>> {
 }
 
 /// Writes the endpoints that are in use, from their first change on. With `None`, it removes the file.
-pub async fn keep(file: PathBuf, mut in_use: watch::Receiver<Option<Services>>) {
+pub(crate) async fn keep(file: PathBuf, mut in_use: watch::Receiver<Option<Services>>) {
     let mut has_failed = false;
     in_use.changed().await.ok();
     loop {

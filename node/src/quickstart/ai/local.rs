@@ -56,7 +56,7 @@ fn ollama_url(host: &str) -> Result<String, String> {
 }
 
 /// The server to use. One that an earlier start `known` stays, also while it doesn't run.
-pub async fn find(
+pub(crate) async fn find(
     client: &dyn HttpClient,
     chosen: Option<&str>,
     known: Option<Local>,

@@ -124,7 +124,7 @@ fn request() -> String {
 }
 
 /// Calls the demo model through the gateway, and tells the answer and its cost.
-pub async fn call_demo(client: &dyn HttpClient, base: &str, key: &str) -> Result<String> {
+pub(crate) async fn call_demo(client: &dyn HttpClient, base: &str, key: &str) -> Result<String> {
     let mut headers = Headers::new();
     headers.insert(&header::AUTHORIZATION, &HeaderValue::try_from(format!("Bearer {key}"))?);
     headers.insert(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));

@@ -25,7 +25,7 @@ const THROTTLE_MAX: Duration = Duration::from_secs(300);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Sends until `finishing` turns true, and then until the queue is empty or an export fails.
-pub async fn run(
+pub(crate) async fn run(
     client: Rc<Client>,
     (destination, envelope): (Destination, Envelope),
     queue: Arc<Queue>,

@@ -47,7 +47,7 @@ struct Candidate {
 ///
 /// # Errors
 /// If none or several serve its models, or it could never call one of them.
-pub async fn service(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<String> {
+pub(crate) async fn service(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<String> {
     let (all, models) = (Box::pin(candidates(cluster, arguments)).await?, &arguments.model);
     let hint = |model: &str| {
         let names = all.iter().flat_map(|it| it.served.iter().filter(move |name| team::covers(&it.shared, name)));
@@ -235,7 +235,7 @@ fn reports_costs(spec: &Spec, target: &Target) -> bool {
 ///
 /// # Errors
 /// If the Service lacks a model. A team's owner learns that of a shared Service in no other way.
-pub async fn rehearse(cluster: &mut Cluster, key: &str, service: &str, models: &[String]) -> anyhow::Result<()> {
+pub(crate) async fn rehearse(cluster: &mut Cluster, key: &str, service: &str, models: &[String]) -> anyhow::Result<()> {
     for model in models.iter().filter(|model| !model.ends_with('*')) {
         let request = ExplainRequestRequest {
             caller: Some(SampleCaller { key: key.to_owned(), ..SampleCaller::default() }),

@@ -59,7 +59,7 @@ struct Part {
     fold: Option<(String, String)>,
 }
 
-pub async fn read(console: &Console, of: &Explanation, id: &str) -> Content {
+pub(crate) async fn read(console: &Console, of: &Explanation, id: &str) -> Content {
     let service = console.send(
         api::GET_SERVICE,
         GetOptions { name: of.service.clone(), ..Default::default() },

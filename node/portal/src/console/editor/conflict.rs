@@ -38,7 +38,7 @@ struct Conflict {
 }
 
 /// Adds a panel for each obstacle. The draft then knows the versions that the panels show, and no others.
-pub async fn add(console: &Console, page: &mut Editor, draft: &mut Draft, items: &[Item]) {
+pub(crate) async fn add(console: &Console, page: &mut Editor, draft: &mut Draft, items: &[Item]) {
     let mut fetching = Vec::new();
     for item in items {
         fetching.push(console.fetch(item.kind, &item.name, Need::AnswerIfAllowed));

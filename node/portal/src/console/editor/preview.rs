@@ -44,7 +44,7 @@ struct Done {
     has_history: bool,
 }
 
-pub async fn show(console: &Console, draft: Draft, items: &[Item], mut results: Vec<Applied>) -> Outcome {
+pub(crate) async fn show(console: &Console, draft: Draft, items: &[Item], mut results: Vec<Applied>) -> Outcome {
     results.retain(|result| result.operation() != Operation::Unchanged);
     if results.is_empty() {
         console.note("", "the text changes nothing");

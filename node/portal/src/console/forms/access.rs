@@ -50,7 +50,7 @@ pub fn everyone(condition: &Value) -> Value {
 }
 
 /// The first Groups. A team's resources are in none.
-pub async fn groups(console: &Console, place: &Place) -> Vec<Object> {
+pub(crate) async fn groups(console: &Console, place: &Place) -> Vec<Object> {
     if place.is_team() { Vec::new() } else { console.first(Kind::Group, GROUPS_MAX).await }
 }
 
@@ -88,12 +88,12 @@ pub fn extend<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
 }
 
 /// The names of the first Groups that the visitor may list.
-pub async fn group_names(console: &Console) -> Vec<String> {
+pub(crate) async fn group_names(console: &Console) -> Vec<String> {
     console.first(Kind::Group, GROUPS_MAX).await.iter().map(|group| group.name().to_owned()).collect()
 }
 
 /// A field for [`Form::add_users`].
-pub async fn users_field(console: &Console, name: &str, label: &str) -> Field {
+pub(crate) async fn users_field(console: &Console, name: &str, label: &str) -> Field {
     let users = console.first(Kind::User, USERS_MAX).await;
     Field::text(name, label)
         .suggest(users.iter().map(Object::name))
@@ -101,7 +101,7 @@ pub async fn users_field(console: &Console, name: &str, label: &str) -> Field {
 }
 
 /// Adds the field `access`. A Group's choice lets the visitor in too, who will want to try it. `can_inherit`: whether there are Services to add to.
-pub async fn add_audience(form: &mut Form<'_>, place: &Place, can_inherit: bool, hint: &str) -> Audience {
+pub(crate) async fn add_audience(form: &mut Form<'_>, place: &Place, can_inherit: bool, hint: &str) -> Audience {
     let console = form.console;
     let groups = groups(console, place).await;
     let mut choices = Vec::new();

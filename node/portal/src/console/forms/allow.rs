@@ -37,7 +37,7 @@ const OFFERED_MAX: usize = 200;
 const PATHS: Paths = &[("allow.groups", "groups"), ("allow.users", "users"), ("allow.teams", "teams")];
 
 /// The page at `?name=`, with `part` for a part of the Service.
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let stored = console.get_to_update(Kind::Service, &console.parameter("name")).await?;
     let mut wanted = Service::try_from(portable::object(&stored)).unwrap_or_default();
     let (name, part, spec) = (stored.name(), console.parameter("part"), wanted.spec.get_or_insert_default());

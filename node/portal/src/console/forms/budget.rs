@@ -40,7 +40,7 @@ pub fn period() -> Field {
     Field::select("every", "Period", [("MONTH", "Each month"), ("WEEK", "Each week"), ("DAY", "Each day")])
 }
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     match console.parameter("name").as_str() {
         "" => create(console).await,
         name => change(console, name).await,

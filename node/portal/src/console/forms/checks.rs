@@ -122,7 +122,7 @@ impl Finding {
 }
 
 /// The page at `?service=`. With `provider`, only that one's models are checked, and `secret` names the Secret with its key.
-pub async fn models(console: &Console) -> Outcome {
+pub(crate) async fn models(console: &Console) -> Outcome {
     require(console, CHECK_MODELS).await?;
     let (service, is_sent) = (console.parameter("service"), !console.field("request").is_empty());
     let (prefix, secret) = (console.parameter("provider"), console.parameter("secret"));
@@ -173,7 +173,7 @@ pub(super) async fn models_panel(console: &Console, service: &str, provider: &st
 }
 
 /// The page at `?service=&server=`. `secret` names the Secret with the server's token.
-pub async fn tools(console: &Console) -> Outcome {
+pub(crate) async fn tools(console: &Console) -> Outcome {
     require(console, PREVIEW_TOOLS).await?;
     let [service, server, secret] = ["service", "server", "secret"].map(|it| console.parameter(it));
     let check = Some(tools_panel(console, &service, &server, &secret, !console.field("request").is_empty()).await);
@@ -207,7 +207,7 @@ pub(super) async fn tools_panel(console: &Console, service: &str, server: &str, 
 }
 
 /// The page of the IdentityProvider at `?name=`.
-pub async fn sign_on(console: &Console) -> Outcome {
+pub(crate) async fn sign_on(console: &Console) -> Outcome {
     let stored = console.get(Kind::IdentityProvider, &console.parameter("name")).await?;
     let page = sign_on_page(console, &stored, !console.field("request").is_empty()).await;
     Ok(console.page_every(
@@ -264,7 +264,7 @@ pub(super) async fn sign_on_panel(console: &Console, name: &str, runs: bool) -> 
 }
 
 /// The page at `?name=`.
-pub async fn notifier(console: &Console) -> Outcome {
+pub(crate) async fn notifier(console: &Console) -> Outcome {
     require(console, CHECK_NOTIFIER).await?;
     let name = console.parameter("name");
     let is_sent = !console.field("request").is_empty();

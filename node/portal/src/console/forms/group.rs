@@ -18,7 +18,7 @@ const RIGHTS: [(&str, &str); 3] = [
     ("octelium-api-full-access", "Everything: they are administrators"),
 ];
 
-pub async fn create(console: &Console) -> Outcome {
+pub(crate) async fn create(console: &Console) -> Outcome {
     console.require_write("create", Kind::Group, "").await?;
     let lead = "Services, teams and budgets can name a Group in place of each of its members.";
     let mut form = Form::new(console, "Create a Group", "Create the Group", lead);
@@ -37,7 +37,7 @@ pub async fn create(console: &Console) -> Outcome {
 }
 
 /// The page at `?name=`. It offers to remove the members that follow the one in `after`.
-pub async fn members(console: &Console) -> Outcome {
+pub(crate) async fn members(console: &Console) -> Outcome {
     let name = console.parameter("name");
     console.get(Kind::Group, &name).await?;
     console.require_write("update", Kind::User, "").await?;
@@ -67,7 +67,7 @@ pub async fn members(console: &Console) -> Outcome {
 }
 
 /// The Groups of the User at `?name=`.
-pub async fn of_person(console: &Console) -> Outcome {
+pub(crate) async fn of_person(console: &Console) -> Outcome {
     let stored = console.get_to_update(Kind::User, &console.parameter("name")).await?;
     let name = stored.name();
     let lead = format!("`{name}` is in these Groups, besides those that single sign-on gives.");

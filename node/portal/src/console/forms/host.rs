@@ -98,7 +98,7 @@ impl<'s> Host<'s> {
 }
 
 /// The Services of a mode in this place. The one that is `wanted` comes first, and those that are maintained elsewhere last.
-pub async fn services(console: &Console, place: &Place, mode: Mode, wanted: &str) -> Vec<Object> {
+pub(crate) async fn services(console: &Console, place: &Place, mode: Mode, wanted: &str) -> Vec<Object> {
     let request = ListServiceOptions {
         common: Some(CommonListOptions {
             items_per_page: SERVICES_MAX,

@@ -32,7 +32,7 @@ use crate::{
 
 const NAMESPACES_MAX: u32 = 200;
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let known = console.user_name(console.parameter("user")).await?;
     let mut place = Place::of(console, Kind::Credential, &known).await?;
     // An administrator can give one of the cluster's people a role in the team instead.

@@ -26,7 +26,7 @@ const SUGGESTIONS_MAX: u32 = 100;
 /// With less time left, a rotation proposes a new expiry.
 const LEFT_SECONDS_MIN: i64 = 14 * DAY;
 
-pub async fn create(console: &Console) -> Outcome {
+pub(crate) async fn create(console: &Console) -> Outcome {
     let known = console.user_name(console.parameter("user")).await?;
     let place = Place::of(console, Kind::Credential, &known).await?;
     let (users, groups) = tokio::join!(console.first(Kind::User, SUGGESTIONS_MAX), access::groups(console, &place));
@@ -107,7 +107,7 @@ pub async fn create(console: &Console) -> Outcome {
     Ok(shown(&name, token).show(&form, "New key", &sentence))
 }
 
-pub async fn rotate(console: &Console) -> Outcome {
+pub(crate) async fn rotate(console: &Console) -> Outcome {
     let name = console.parameter("name");
     let stored = console.get(Kind::Credential, &name).await?;
     if !console.may_write("update", Kind::Credential, &name).await {

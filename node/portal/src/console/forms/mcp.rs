@@ -40,7 +40,7 @@ const PATHS: Paths = &[
     ("dynamicConfig", "server"),
 ];
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let wanted = console.parameter("service");
     let place = Place::of(console, Kind::Service, &wanted).await?;
     let mut services = host::services(console, &place, Mode::Mcp, &wanted).await;

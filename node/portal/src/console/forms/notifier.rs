@@ -14,7 +14,7 @@ use super::{
 };
 use crate::console::{Console, Outcome};
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let place = Place::of(console, Kind::Notifier, "").await?;
     let lead = "A Notifier sends a message when something needs you, such as a budget near its limit or a failing provider, and another when it is over.";
     let mut form = Form::new(console, "Add a Notifier", "Add the Notifier", lead).at(&place);

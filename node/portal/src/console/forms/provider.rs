@@ -42,7 +42,7 @@ const PATHS: Paths = &[
     ("dynamicConfig", "prefix"),
 ];
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let wanted = console.parameter("service");
     let place = Place::of(console, Kind::Service, &wanted).await?;
     let services = host::services(console, &place, Mode::Llm, &wanted).await;

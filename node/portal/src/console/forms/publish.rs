@@ -14,7 +14,7 @@ use super::{
 };
 use crate::console::{Console, Outcome, url};
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let place = Place::of(console, Kind::Service, "").await?;
     let lead = "The API gets an address at the gateway, which checks every caller and records every request.";
     let mut form = Form::new(console, "Publish an API", "Publish", lead).at(&place);

@@ -108,7 +108,7 @@ impl Purpose<'_> {
 }
 
 /// The page at `?name=`, with `notifier`, `sign-on`, or `service` and perhaps `provider` or `server`.
-pub async fn replace(console: &Console) -> Outcome {
+pub(crate) async fn replace(console: &Console) -> Outcome {
     let [name, service, prefix, receiver] = ["name", "service", "provider", "notifier"].map(|it| console.parameter(it));
     let [server, sign_on] = ["server", "sign-on"].map(|it| console.parameter(it));
     let purpose = match () {

@@ -57,7 +57,7 @@ const PATHS: Paths = &[
     ("tls", "ca"),
 ];
 
-pub async fn answer(console: &Console) -> Outcome {
+pub(crate) async fn answer(console: &Console) -> Outcome {
     let name = console.parameter("name");
     let (mut form, wanted) = if name.is_empty() { create(console).await? } else { change(console, &name).await? };
     if let Step::Show(page) = form.submit().await? {

@@ -41,7 +41,7 @@ const PATHS: Paths = &[
     ("upstreams", "upstreams"),
 ];
 
-pub async fn create(console: &Console) -> Outcome {
+pub(crate) async fn create(console: &Console) -> Outcome {
     console.require_write("create", Kind::Namespace, "").await?;
     let lead = "A team's owners manage their own Services, keys and budgets. Its members use what you share with it, and the team pays.";
     let mut form = Form::new(console, "Create a team", "Create the team", lead);
@@ -82,7 +82,7 @@ pub async fn create(console: &Console) -> Outcome {
 }
 
 /// What the team at `?name=` may use.
-pub async fn settings(console: &Console) -> Outcome {
+pub(crate) async fn settings(console: &Console) -> Outcome {
     let (stored, mut team) = open(console).await?;
     let lead = format!("The team `{}` may use only what you permit.", stored.name());
     let (mut form, version) = Form::editing(console, "What it may use", &lead, &stored);
@@ -92,7 +92,7 @@ pub async fn settings(console: &Console) -> Outcome {
 }
 
 /// Who has which role in the team at `?name=`.
-pub async fn roles(console: &Console) -> Outcome {
+pub(crate) async fn roles(console: &Console) -> Outcome {
     let (stored, before) = open(console).await?;
     let lead = format!("These people and Groups have a role in `{}`. {ROLES_HINT}", stored.name());
     let (mut form, version) = Form::editing(console, "Members and roles", &lead, &stored);

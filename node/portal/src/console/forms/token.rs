@@ -22,7 +22,7 @@ const GENERATE: Method<GenerateCredentialTokenRequest, CredentialToken> =
     Method::new("/octelium.api.main.core.v1.MainService/GenerateCredentialToken");
 
 /// `overlap` is how long the replaced token still works; empty if it doesn't.
-pub async fn generate(
+pub(crate) async fn generate(
     console: &Console,
     credential: &Object,
     rotations: &str,
@@ -44,7 +44,7 @@ pub async fn generate(
 }
 
 /// The Credential that a form has created, and its first token.
-pub async fn first(console: &Console, applied: &[Applied]) -> Result<(Object, String), Failure> {
+pub(crate) async fn first(console: &Console, applied: &[Applied]) -> Result<(Object, String), Failure> {
     let created = applied.iter().find(|result| result.kind == Kind::Credential.name());
     let credential = created.and_then(|result| Kind::Credential.decode(&result.after).ok());
     let credential = credential.ok_or_else(|| Failure::new(Code::Internal, "the answer has no Credential"))?;

@@ -41,7 +41,7 @@ impl Members {
     }
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let group = console.get(Kind::Group, &console.parameter("name")).await?;
     let (name, mut profile) = (group.name(), Profile::default());
     profile.link(console, "Changes", "/console/changes", &[("kind", "Group"), ("name", name)]);

@@ -5,7 +5,7 @@ use octelium_api::{Kind, Object, core::credential::spec::Type, name};
 use super::{Link, new_name};
 use crate::console::{Console, Outcome, api, people::rows::Row, text::cut};
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (name, key, mut profile) = super::open(console, Kind::Credential, "key").await?;
     if let Some(Object::Credential(key)) = key {
         let (spec, metadata) = (key.spec.clone().unwrap_or_default(), key.metadata.clone().unwrap_or_default());

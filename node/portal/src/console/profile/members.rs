@@ -16,7 +16,7 @@ use crate::{
 pub(super) const LIST_TEAM_MEMBERS: Method<ListTeamMembersRequest, ListTeamMembersResponse> =
     Method::new("/octelium.control.v1.ControlService/ListTeamMembers");
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let team = console.parameter("name");
     let request = ListTeamMembersRequest {
         team: team.clone(),

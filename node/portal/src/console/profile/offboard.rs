@@ -37,7 +37,7 @@ struct TokenRow {
     button: Option<Link>,
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let all = console.call(GET_OFFBOARDING, GetOffboardingRequest { user: console.parameter("name") }).await?;
     let name = all.user.clone();
     let mut about = Profile { state: Some(members::state_of(&all.standing)), ..Profile::default() };
@@ -73,7 +73,7 @@ pub async fn show(console: &Console) -> Outcome {
 }
 
 /// Follows the lock of a User.
-pub async fn warn_of_tokens(console: &Console, name: &str) {
+pub(crate) async fn warn_of_tokens(console: &Console, name: &str) {
     let all = console.read(GET_OFFBOARDING, GetOffboardingRequest { user: name.to_owned() }).await;
     if all.is_some_and(|all| !all.tokens.is_empty()) {
         console.warn(format!("keys that `{name}` made for others still work; choose Off-board on the User's page"));

@@ -15,7 +15,7 @@ use crate::console::{Console, Outcome, api, lists, people::rows::Row, text::cut}
 
 const GROUPS_MAX: usize = 100;
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (name, user, mut profile) = super::open(console, Kind::User, "user").await?;
     profile.link(console, "What they touched", "/console/traffic", &[("user", &name)]);
     if console.may(super::offboard::GET_OFFBOARDING).await {

@@ -54,7 +54,7 @@ struct TeamRow {
     budget: Option<Budget>,
 }
 
-pub async fn list(console: &Console) -> Outcome {
+pub(crate) async fn list(console: &Console) -> Outcome {
     let request = |common, search| ListNamespaceOptions { common, search, is_team: true };
     let list = lists::read(console, LIST_NAMESPACE, lists::BY_NAME, request).await?;
     let (month, names) = (Month::at(console.now_unix()), list.items.iter().map(|one| name_of(one).to_owned()));
@@ -114,7 +114,7 @@ fn is_total_of(budget: &RateLimit, team: &str) -> bool {
     budget.subject.strip_prefix("team/") == Some(team) && budget.key.starts_with("total:")
 }
 
-pub async fn show(console: &Console) -> Outcome {
+pub(crate) async fn show(console: &Console) -> Outcome {
     let (action, name) = (console.parameter("action"), console.parameter("name"));
     if action.is_empty() {
         return page(console).await;
@@ -138,7 +138,7 @@ fn describe(action: &str) -> Result<(&'static str, &'static str), Failure> {
 }
 
 /// Does what was confirmed, and shows the team.
-pub async fn act(console: &Console) -> Outcome {
+pub(crate) async fn act(console: &Console) -> Outcome {
     let (action, name) = (console.field("action"), console.field("name"));
     describe(&action)?;
     let r#ref = Some(ObjectReference { name: name.clone(), ..Default::default() });

@@ -17,7 +17,7 @@ use crate::certificates::acme::failure::Failure;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// The response of the first server that gives one.
-pub async fn send(servers: &[SocketAddr], message: &Message) -> Result<Vec<u8>, Failure> {
+pub(crate) async fn send(servers: &[SocketAddr], message: &Message) -> Result<Vec<u8>, Failure> {
     let bytes = message.to_vec().map_err(Failure::local)?;
     let framed = [&u16::try_from(bytes.len()).map_err(Failure::local)?.to_be_bytes()[..], &bytes].concat();
     let mut failure = Failure::local("no DNS server is known");
@@ -38,7 +38,7 @@ pub async fn send(servers: &[SocketAddr], message: &Message) -> Result<Vec<u8>, 
 }
 
 /// A name that doesn't exist has no answers, and is no failure.
-pub async fn lookup(servers: &[SocketAddr], name: &Name, record_type: RecordType) -> Result<Message, Failure> {
+pub(crate) async fn lookup(servers: &[SocketAddr], name: &Name, record_type: RecordType) -> Result<Message, Failure> {
     let mut query = Message::query();
     query.metadata.recursion_desired = true;
     query.add_query(Query::query(name.clone(), record_type));
@@ -51,7 +51,7 @@ pub async fn lookup(servers: &[SocketAddr], name: &Name, record_type: RecordType
 }
 
 /// The zone that holds `name`.
-pub async fn zone_of(servers: &[SocketAddr], name: &Name) -> Result<Name, Failure> {
+pub(crate) async fn zone_of(servers: &[SocketAddr], name: &Name) -> Result<Name, Failure> {
     let mut candidate = name.clone();
     while !candidate.is_root() {
         // Behind a CNAME, the response may be about another zone.
