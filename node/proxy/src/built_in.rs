@@ -81,6 +81,6 @@ pub trait BuiltInEndpoints {
         marks: Vec<MarkSource>,
     ) -> Pin<Box<dyn Future<Output = Result<Vec<String>, Rejection>> + '_>>;
 
-    /// Sends a question to all nodes, this one included. Returns the answers of those that give one.
-    fn ask_nodes(&self, question: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>>;
+    /// Sends an MCP letter to all nodes, this one included. Returns the answers of those that give one.
+    fn ask_nodes(&self, letter: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>>;
 }

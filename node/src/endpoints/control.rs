@@ -269,11 +269,10 @@ impl ControlEndpoints {
 }
 
 impl BuiltInEndpoints for ControlEndpoints {
-    fn ask_nodes(&self, question: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>> {
+    fn ask_nodes(&self, letter: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>> {
         let control = self.control.clone();
         let asking = async move {
-            let letter = question.strip_prefix(Question::McpLetter.tag()).unwrap_or_default();
-            let outcomes = control.ask_nodes(&Question::McpLetter.with(letter)).await;
+            let outcomes = control.ask_nodes(&Question::McpLetter.with(&letter)).await;
             // Only an answer says that a mailbox has got the letter.
             outcomes.into_iter().filter_map(|(_, outcome)| outcome.ok()).collect()
         };

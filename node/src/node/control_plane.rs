@@ -7,7 +7,6 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use octelium_consensus::question::Question;
 use octelium_control::{Control, Hooks, callers_ca};
 use octelium_http::memory;
 use octelium_proxy::{
@@ -210,7 +209,7 @@ fn hooks(
             Ok(Arc::new(certificates::client::with_settings(client(), control, tls)?))
         })),
         request_reader: Some(Arc::new(Offline::new(claimed.sealing.clone()))),
-        mcp_letters: Some(Box::new(move |letter| mcp.receive(&[Question::McpLetter.tag(), letter].concat()))),
+        mcp_letters: Some(Box::new(move |letter| mcp.receive(letter))),
         diagnosis_part: Some(Box::new(move |_| diagnose::answer(&*answering.upgrade()?))),
         call_content: Some(content),
         diagnosis: Some(Box::new(move |client| {

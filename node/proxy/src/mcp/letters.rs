@@ -25,8 +25,6 @@ use crate::{
     share::Owner,
 };
 
-/// Tells a letter from other questions between nodes. It is as long as their marks.
-const MARK: &[u8; 16] = b"letter about MCP";
 /// What fits into a question to another node, with the letter's head.
 pub(super) const BODY_BYTES_MAX: usize = 63 << 10;
 /// A node that is slower than this doesn't hold the sender up.
@@ -150,9 +148,9 @@ impl Post {
 }
 
 impl Memory {
-    /// Takes a question of any node; `None` if it is no letter. The answer is empty unless a mailbox has got it.
-    pub fn receive(&self, question: &[u8]) -> Option<Vec<u8>> {
-        let [kind, address, caller, service, body] = unpack(&mut Bytes::copy_from_slice(question.strip_prefix(MARK)?))?;
+    /// Takes a letter of any node; `None` if it is malformed. The answer is empty unless a mailbox has got it.
+    pub fn receive(&self, letter: &[u8]) -> Option<Vec<u8>> {
+        let [kind, address, caller, service, body] = unpack(&mut Bytes::copy_from_slice(letter))?;
         let address = u128::from_be_bytes(*address.first_chunk()?);
         let owner = Owner::new(u64::from_be_bytes(*caller.first_chunk()?), u64::from_be_bytes(*service.first_chunk()?));
         let all = [Letter::Mail, Letter::ListChanged, Letter::Add, Letter::Remove, Letter::Replace, Letter::Ended];
@@ -232,6 +230,6 @@ impl Client {
         let fields =
             pack(&[&[letter as u8], &address.to_be_bytes(), &caller.to_be_bytes(), &service.to_be_bytes(), body]);
         let _turn = self.proxy.mcp.post.sending.acquire().await;
-        self.proxy.built_in.ask_nodes([MARK, &fields[..]].concat()).await
+        self.proxy.built_in.ask_nodes(fields).await
     }
 }
