@@ -54,8 +54,11 @@ impl Replica {
             Method::Status | Method::Inspect | Method::Reverted | Method::Accounts | Method::Conversations => false,
             Method::Slots | Method::Loads => false,
         };
+        if is_raft {
+            return Ok(());
+        }
         let members = self.known_members();
-        if is_raft || members.is_empty() || members.iter().any(|member| member.id == from) {
+        if members.is_empty() || members.iter().any(|member| member.id == from) {
             return Ok(());
         }
         Err(Error::NotMember { node: from })
