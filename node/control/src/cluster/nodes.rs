@@ -282,8 +282,10 @@ pub(crate) async fn remove(inner: &Inner, actor: &Actor, id: &str, is_forced: bo
         Ok(()) => {}
         Err(uncharged) if is_forced => tracing::warn!(node = id, %uncharged, "a removal leaves usage uncharged"),
         Err(uncharged) => {
+            let is_starting = matches!(uncharged, usage::removal::Uncharged::Starting);
+            let remedy = if is_starting { "wait until it has started" } else { "drain or stop it" };
             let reason = format!(
-                "node {id} {uncharged}, which would never be charged; drain or stop it and try again, or add `--force`"
+                "node {id} {uncharged}, which would never be charged; {remedy} and try again, or add `--force`"
             );
             return Err(Rejection::new(Code::FailedPrecondition, reason));
         }
