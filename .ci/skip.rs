@@ -28,7 +28,9 @@ pub fn skip_without_data(reason: &str) {
 
 /// The tests that this run of Cargo has skipped, each with a tab and its reason. `wrap-up` prints them at the end.
 pub fn log() -> PathBuf {
-    env::current_exe().expect("the test has a path").with_file_name(format!("skipped-{}", parent_id()))
+    // `.ci/time-tests` stands between Cargo and the tests.
+    let cargo = env::var("CI_CARGO_PID").unwrap_or_else(|_| parent_id().to_string());
+    env::current_exe().expect("the test has a path").with_file_name(format!("skipped-{cargo}"))
 }
 
 /// A path below `target/tools`. Its first component names the script in `.ci/tools` that installs it. Skips the test if it is missing.

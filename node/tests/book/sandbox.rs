@@ -125,6 +125,11 @@ impl Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
+        // The kernel doesn't count the CPU time of processes that end with their namespace.
+        if !thread::panicking() {
+            let output = self.write("");
+            self.run("stop '' KILL", &output).ok();
+        }
         self.shell.kill().ok();
         self.shell.wait().ok();
         fs::remove_dir_all(&self.exchange).ok();
