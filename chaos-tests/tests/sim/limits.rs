@@ -4,9 +4,12 @@ use octelium_actors::rate_limiter::leases;
 use octelium_chaos_tests::sim::{InjectedBug, STEPS, Scenario, run, run_as};
 use octelium_consensus::state::grants;
 
+use crate::tier::by_tier;
+
 #[test]
-fn fifty_seeds_keep_every_promise() {
-    for seed in 0..50 {
+fn many_seeds_keep_every_promise() {
+    // Ten seeds in a row have every scenario.
+    for seed in 0..by_tier(10, 50) {
         let report = run(seed, STEPS, None);
         assert!(report.broken.is_empty(), "seed {seed}: {report:#?}");
         assert!(report.admitted > 10, "seed {seed} tells nothing: {report:#?}");
@@ -24,7 +27,9 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Runs seeds until one breaks the promise whose sentences begin so.
 fn caught(bug: InjectedBug, scenario: Scenario, promise: &str) {
-    for seed in 0..60 {
+    // A rare bug begins with the seed that is known to catch it.
+    let known = matches!(bug, InjectedBug::ForgottenPart).then_some(13);
+    for seed in known.into_iter().chain(0..60) {
         let report = run_as(scenario, seed, STEPS, Some(bug));
         if report.broken.iter().any(|broken| broken.starts_with(promise)) {
             return;

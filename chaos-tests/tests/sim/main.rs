@@ -5,3 +5,5 @@ mod invariants;
 mod limits;
 mod raft;
 mod slots;
+#[path = "../../../.ci/tier.rs"]
+mod tier;

@@ -25,20 +25,18 @@ pub mod routes;
 pub mod shell;
 #[path = "../../../.ci/skip.rs"]
 pub mod skip;
+#[path = "../../../.ci/tier.rs"]
+mod tier;
 pub mod translated;
 pub mod upstream;
 
 use std::time::{Duration, Instant};
 
 pub use skip::{skip, tool};
+pub use tier::by_tier;
 
 /// Longer than anything here takes, on the slowest machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
-
-/// The size of a costly test: `full` under `.ci/run full`, and otherwise `gate`.
-pub fn by_tier<T>(gate: T, full: T) -> T {
-    if std::env::var_os("CI_TIER").is_some_and(|tier| tier == "full") { full } else { gate }
-}
 
 /// Asks again and again until there is something; fails the test if there never is.
 pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {

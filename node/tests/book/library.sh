@@ -2,14 +2,14 @@
 
 # wait_until COMMAND…: repeats the command until it succeeds.
 wait_until() {
-    local deadline=$((SECONDS + 60))
+    local deadline=$((SECONDS + 60)) attempts=0
     until "$@" >/book/attempt 2>&1; do
         if ((SECONDS > deadline)); then
             echo "waited in vain for: $*"
             cat /book/attempt
             return 1
         fi
-        sleep 0.05
+        if ((++attempts < 5)); then sleep 0.05; else sleep 0.2; fi
     done
 }
 

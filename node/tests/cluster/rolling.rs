@@ -23,7 +23,7 @@ use tokio::{
 use crate::{
     fixtures::nodes::{Member, voters},
     support::{
-        PATIENCE,
+        PATIENCE, by_tier,
         http::{Connection, full, get},
         manifest::service,
         soon, until,
@@ -34,6 +34,10 @@ const SETTINGS: &[&str] = &["--metrics-listen", "127.0.0.1:0", "--drain-delay", 
 /// So often the balancer looks at the nodes: some times within their `drainDelay`.
 const LOOK_EVERY: Duration = Duration::from_millis(40);
 const CHUNKS: usize = 6;
+
+fn caller_pause() -> Duration {
+    Duration::from_millis(by_tier(40, 5))
+}
 
 /// The nodes that take requests, as a load balancer sees them.
 #[derive(Clone, Default)]
@@ -150,7 +154,7 @@ async fn keep_alive(balancer: Balancer, seen: Seen, token: String) {
             }
             Err(failure) => return seen.note(0, Err(format!("keep-alive, {node}: {failure}"))),
         }
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(caller_pause()).await;
     }
 }
 
@@ -213,7 +217,7 @@ async fn http2(balancer: Balancer, seen: Seen, token: String) {
                 };
                 seen.note(1, result);
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(caller_pause()).await;
         }
         drop(client);
         soon("the end of the connection", connection).await.unwrap().ok();

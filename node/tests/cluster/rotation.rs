@@ -28,6 +28,7 @@ use crate::{
     },
     support::{
         api::by_name,
+        by_tier,
         http::{Connection, get},
         manifest::secret,
         shell::shell,
@@ -51,7 +52,7 @@ async fn all_keys_are_replaced_under_traffic_and_nothing_fails_or_ends() {
     for member in &site.members {
         let (address, ca, token, stops) = (member.process().https, old_ca.clone(), site.token.clone(), stops.clone());
         callers.spawn(async move {
-            let mut pace = interval(PACE);
+            let mut pace = interval(PACE * by_tier(4, 1));
             while !stops.load(Ordering::Relaxed) {
                 pace.tick().await;
                 let mut connection = Connection::tls(address, "api", &ca).await;
@@ -62,7 +63,7 @@ async fn all_keys_are_replaced_under_traffic_and_nothing_fails_or_ends() {
     // Secrets and tokens that one node makes meanwhile work at another at once.
     let (writer, other, stopped) = (api.clone(), site.members[2].process().http, stops.clone());
     let writing = tokio::spawn(async move {
-        let (mut round, mut pace) = (0, interval(PACE));
+        let (mut round, mut pace) = (0, interval(PACE * by_tier(4, 1)));
         while round == 0 || !stopped.load(Ordering::Relaxed) {
             pace.tick().await;
             round += 1;

@@ -58,6 +58,7 @@ def main() -> int:
     parser.add_argument("--passes", nargs="+", choices=PASSES, default=list(PASSES))
     parser.add_argument("--only", default="", metavar="REGEX", help="recordings whose `PROVIDER API MODEL ID` matches")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="a sample of one recording in N")
+    parser.add_argument("--whole", nargs="+", choices=PASSES, default=[], help="the passes that take no sample")
     parser.add_argument("--all-models", action="store_true", help="translate each request for every model, not for one of each format")
     parser.add_argument("--show", metavar="REGEX", help="list all cases of the causes that match")
     options = parser.parse_args()
@@ -66,15 +67,16 @@ def main() -> int:
     gc.disable()
     loaded = recordings.load(options.folder)
     usable = [each for each in loaded if each.api != "other"]
-    chosen = [each for each in usable if re.search(options.only, f"{each.provider} {each.api} {each.model} {each.id}")][:: options.every]
+    chosen = [each for each in usable if re.search(options.only, f"{each.provider} {each.api} {each.model} {each.id}")]
     if not chosen:
         parser.error(f"{options.folder} has no recordings to replay")
     print(f"Replaying {len(chosen)} of {len(loaded)} recordings. {len(loaded) - len(usable)} have no bodies.")
     passes, faults = PASSES | {"requests": partial(translated.requests, all_models=options.all_models)}, 0
     with Gateway.start(options.programs.resolve()) as gateway:
         for name in options.passes:
-            print(f"\n{name}", flush=True)
-            faults += report(passes[name](gateway, chosen), options.show)
+            sample = chosen if name in options.whole else chosen[:: options.every]
+            print(f"\n{name}, with {len(sample)} recordings", flush=True)
+            faults += report(passes[name](gateway, sample), options.show)
     times = os.times()
     print(f"\n{faults} faults. CPU time: {sum(times[2:4]):.0f} s for the node, {sum(times[:2]):.0f} s for this script.")
     return 1 if faults else 0

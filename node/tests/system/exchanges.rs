@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::{process::client_program, skip::skip_without_data, tool};
+use crate::support::{by_tier, process::client_program, skip::skip_without_data, tool};
 
 #[test]
 fn recorded_exchanges_pass_and_cost_what_was_billed() {
@@ -18,6 +18,7 @@ fn recorded_exchanges_pass_and_cost_what_was_billed() {
     let mut command = Command::new(python);
     command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recorded/replay.py")).arg(folder);
     command.arg("--programs").arg(client.parent().unwrap());
+    command.args(["--every", by_tier("4", "1"), "--whole", "budget", "bound"]);
     let output = command.env_clear().env("HOME", home.path()).stdin(Stdio::null()).output().unwrap();
     // The table is of use after a success too, and libtest doesn't capture a write to the handle.
     io::stderr().write_all(&output.stdout).unwrap();

@@ -15,7 +15,10 @@ use octelium_api::{
 use octelium_control::approvals::{Decision, DecisionError, Obstacle, RequestError};
 use octelium_policy::{Origin, RuleId};
 
-use crate::support::{Cluster, reference, token_text};
+use crate::{
+    support::{Cluster, reference, token_text},
+    tier::by_tier,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const GROUPS: &str = "
@@ -177,7 +180,7 @@ async fn each_requirement_needs_somebody_who_still_meets_it() {
 }
 
 #[tokio::test]
-async fn ten_thousand_requests_of_one_user_leave_twenty_and_used_ones_block_nothing() {
+async fn many_requests_of_one_user_leave_twenty_and_used_ones_block_nothing() {
     let (cluster, bot, fay) = start().await;
     let request = |number| wanted(&bot, number, &[by("finance")]);
     for number in 20_000..20_030 {
@@ -185,7 +188,7 @@ async fn ten_thousand_requests_of_one_user_leave_twenty_and_used_ones_block_noth
         assert_eq!(ask(&cluster, &request(number)).await.state(), State::Used);
     }
     let before = cluster.replica.state().index();
-    for number in 0..10_000 {
+    for number in 0..by_tier(300, 10_000) {
         let found = cluster.control.approval(&request(number), None).await;
         assert!(if number < 20 { found.is_ok() } else { matches!(found, Err(RequestError::UserLimit)) });
     }

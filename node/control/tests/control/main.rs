@@ -29,6 +29,8 @@ mod services;
 mod sessions;
 mod support;
 mod throttle;
+#[path = "../../../../.ci/tier.rs"]
+mod tier;
 mod tokens;
 mod tools;
 mod usage;

@@ -10,6 +10,7 @@ use crate::{
     fixtures::llm::{assert_refused, count, counters},
     support::{
         api::deletion,
+        by_tier,
         llm::{
             Gateway,
             ask::{Ask, Format, chat},
@@ -41,15 +42,19 @@ fn random_ask() -> Ask {
     ask.saying(&"x".repeat(usize::try_from(bytes).unwrap())).max(max).streamed(below(2) == 0)
 }
 
-/// 200 callers keep trying until the budget is spent. Returns what the provider billed, in hundredths of the budget.
+/// Many callers keep trying until the budget is spent. Returns what the provider billed, in hundredths of the budget.
 async fn spend(dollars: u64, is_leader_killed: bool) -> f64 {
+    // The callers and the budget shrink together, so the same part of it is in flight.
+    let scale = by_tier(4, 1);
+    let dollars = dollars as f64 / scale as f64;
+
     let mut gateway = Gateway::three().await;
     let limit = json!({ "budget": dollars.to_string(), "estimate": "BOUND", "outputCap": "CAP" });
     gateway.apply(&[gateway.service("ai", json!({ "plugins": [budget("all", limit)] }))]).await;
     let (leader, others) = take_leader(&mut gateway).await;
     let (gateway, began) = (&gateway, Instant::now());
-    let percent = || gateway.openai.billed() as f64 / (dollars * 10_000) as f64;
-    let callers = (0..200).map(async |caller| {
+    let percent = || gateway.openai.billed() as f64 / (dollars * 10_000.0);
+    let callers = (0..200 / scale).map(async |caller| {
         let (mut node, mut is_refused) = (caller % 3, false);
         // Money that is held by others may still come back, so an early refusal doesn't mean that it is spent.
         while (!is_refused || percent() < 95.0) && began.elapsed() < PATIENCE {

@@ -8,6 +8,7 @@ use crate::{
     fixtures::mcp::{Federation, one_and_two, ready},
     support::{
         api::deletion,
+        by_tier,
         http::Connection,
         llm::{Gateway, person},
         mcp::{Client, LEGACY, MODERN, error, notified, text},
@@ -127,19 +128,20 @@ async fn m9_a_client_does_not_notice_that_its_server_has_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_makes_1000_calls_while_a_node_is_killed_and_restarted() {
+async fn a_session_makes_many_calls_while_a_node_is_killed_and_restarted() {
     let mut all = Federation::on(Gateway::three().await, json!({})).await;
     // The session begins on the node that dies, which also leads.
     let victim = all.gateway.leader().await;
     let client = Client::connect(all.gateway.nodes[victim].http, LEGACY, Some(&all.gateway.ann)).await;
-    for turn in 0..1000 {
+    let turns = by_tier(200, 1000);
+    for turn in 0..turns {
         let node = &mut all.gateway.nodes[victim];
-        if turn == 300 {
+        if turn == turns * 3 / 10 {
             let mut under_way = client.open(&client.tool_request("m0_slow", json!({}))).await;
             notified(&mut under_way, "notifications/progress").await;
             node.process.take().unwrap().kill().await;
             assert!(!under_way.finish().await.is_whole);
-        } else if turn == 600 {
+        } else if turn == turns * 6 / 10 {
             let process = Process::start(&node.path(""), &["--cluster-listen", "127.0.0.1:0"], &[]).await.unwrap();
             (node.http, node.process) = (process.http, Some(process));
             // Until it has heard a leader, it isn't ready, and gets nothing from a load balancer.
@@ -150,6 +152,6 @@ async fn a_session_makes_1000_calls_while_a_node_is_killed_and_restarted() {
         let (client, name) = (client.at(running[turn % running.len()].http), ["m0_add", "m1_add"][turn / 3 % 2]);
         assert_eq!(text(&client.call(name, json!({ "a": turn, "b": 1 })).await), (turn + 1).to_string());
     }
-    assert_eq!(all.calls(), 1001);
+    assert_eq!(all.calls(), turns + 1);
     all.assert_no_violations();
 }

@@ -23,6 +23,7 @@ use crate::{
     },
     support::{
         api::{Api, deletion},
+        by_tier,
         cluster::DOMAIN,
         http::{Call, post},
     },
@@ -311,7 +312,7 @@ async fn a_service_can_ask_for_a_stronger_or_newer_log_in() {
 }
 
 #[tokio::test]
-async fn ten_thousand_wrong_codes_get_twenty_tries_and_shut_out_nobody_else() {
+async fn a_flood_of_wrong_codes_gets_twenty_tries_and_shuts_out_nobody_else() {
     let office = Office::start().await;
     enforce(&office.cluster.api).await;
     let own = office.logged_in("alice").await;
@@ -328,9 +329,10 @@ async fn ten_thousand_wrong_codes_get_twenty_tries_and_shut_out_nobody_else() {
     let csrf = page.form(VERIFY).1.remove(0).1;
     let version = || async { office.user("alice").await.metadata.unwrap().resource_version };
     let before = version().await;
+    let codes_each = by_tier(50, 500);
     let guess = async |first: usize| {
         let mut connection = office.cluster.connect_tls(DOMAIN).await;
-        for code in first * 500..(first + 1) * 500 {
+        for code in first * codes_each..(first + 1) * codes_each {
             let call = post(DOMAIN, VERIFY, format!("csrf={csrf}&code={code:06}"));
             let call = call.header("Origin", PORTAL).header("Cookie", &cookies.join("; "));
             assert_eq!(connection.call(&call).await.status, 429);

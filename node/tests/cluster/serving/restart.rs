@@ -13,6 +13,7 @@ use tokio::{
 use crate::{
     ports::free,
     support::{
+        by_tier,
         cluster::Cluster,
         http::{Connection, get, post},
         llm::{Gateway, ask::chat},
@@ -42,7 +43,7 @@ async fn assert_refused(data_dir: &Path, code: i32, reason: &str) {
 }
 
 #[tokio::test]
-async fn twenty_restarts_under_load_refuse_no_connection_and_lose_no_request() {
+async fn many_restarts_under_load_refuse_no_connection_and_lose_no_request() {
     let (gateway, upstream) =
         (Gateway::with(&["--drain-timeout", "1h", "--handshake-timeout", "5m"], &[]).await, Upstream::ok().await);
     gateway.apply(&[service("web", &upstream.url(), json!({}))]).await;
@@ -77,15 +78,18 @@ async fn twenty_restarts_under_load_refuse_no_connection_and_lose_no_request() {
             }
         }
     };
+    let restarts = by_tier(8, 20);
     tokio::join!(caller(true), caller(false), prober, async {
-        for _ in 0..20 {
+        for _ in 0..restarts {
             restart(node).await;
         }
         is_done.set(true);
     });
     assert_eq!(upstream.seen().len(), sent.get());
-    until("all starts", async || (gateway.nodes[0].read("errors").matches(" ready ").count() == 22).then_some(()))
-        .await;
+    until("all starts", async || {
+        (gateway.nodes[0].read("errors").matches(" ready ").count() == restarts + 2).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

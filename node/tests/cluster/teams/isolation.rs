@@ -15,6 +15,7 @@ use crate::{
     },
     support::{
         api::by_name,
+        by_tier,
         http::get,
         json::{JsonApi, control, core},
         llm::{ask::chat, model, with},
@@ -24,7 +25,6 @@ use crate::{
     },
 };
 
-const CHANGES: usize = 2_000;
 const KINDS: [&str; 9] =
     ["Service", "Service", "Service", "Secret", "Policy", "User", "Credential", "Budget", "Namespace"];
 
@@ -215,7 +215,8 @@ async fn whatever_one_team_does_the_other_neither_changes_nor_shows() {
     let (mut api, mut own_key, mut their_requests) = (JsonApi::connect(cluster).await, anns.clone(), 0);
     // For gRPC, JSON and rollback: how many changes were refused, and how many were made.
     let mut outcomes = [[0; 2]; 3];
-    for step in 0..CHANGES {
+    let changes = by_tier(600, 2_000);
+    for step in 0..changes {
         let mut json = async |path: String, message: Value| {
             let (status, answer) = api.call(&path, &message, anns).await;
             assert!(status < 500, "seed {seed}, step {step}: {path} {message}: {answer}");
@@ -298,7 +299,7 @@ async fn whatever_one_team_does_the_other_neither_changes_nor_shows() {
     }
 
     assert!(
-        outcomes.as_flattened().iter().all(|count| *count >= 50),
+        outcomes.as_flattened().iter().all(|count| *count >= changes / 40),
         "each entrance made and refused many: {outcomes:?}"
     );
     assert_eq!(of_others(&teams).await, before, "seed {seed}");

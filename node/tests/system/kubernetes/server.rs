@@ -62,8 +62,8 @@ pub struct Server {
     supervisor: Child,
     directory: TempDir,
     namespaces: AtomicUsize,
-    /// Two first installations at once would both try to create the CRDs.
-    installing: Mutex<()>,
+    /// The first release that installed the CRDs of resources. Two first installations at once would both try to create them.
+    crds_owner: Mutex<Option<String>>,
 }
 
 impl Server {
@@ -99,7 +99,7 @@ impl Server {
             supervisor: command.spawn().unwrap(),
             directory,
             namespaces: AtomicUsize::new(0),
-            installing: Mutex::new(()),
+            crds_owner: Mutex::new(None),
         };
         eventually("the API server starts", async || {
             assert!(server.supervisor.try_wait().unwrap().is_none(), "k8s/testenv api has failed");
@@ -131,9 +131,19 @@ impl Server {
         all.as_object_mut().unwrap().extend(values.as_object().unwrap().clone());
         let mut helm = self.client("helm", namespace);
         helm.args(["upgrade", "--install", "--create-namespace", name, CHART, "--values", "-"]);
-        let installing = self.installing.lock().await;
+
+        let release = format!("{namespace}/{name}");
+        // Routes have a CRD of their own.
+        let has_routes = all.get("ingress").or(all.get("gatewayAPI")).is_some();
+        let mut owner = self.crds_owner.lock().await;
+        if !has_routes && owner.as_ref().is_some_and(|owner| *owner != release) {
+            // Comparing them takes most of Helm's time. `k8s/check` tests how releases share them.
+            helm.arg("--set=crds.install=false");
+        } else if all["gitops"]["enabled"] != false {
+            owner.get_or_insert(release);
+        }
         run(&mut helm, &all.to_string()).await.unwrap();
-        drop(installing);
+        drop(owner);
 
         let release = Release {
             server: Arc::clone(self),
