@@ -8,10 +8,8 @@ use std::{future::Future, io, sync::LazyLock};
 use tokio::task::JoinHandle;
 
 #[cfg(feature = "simulation")]
-use crate::{
-    simulation::Machine,
-    spawn::{boxed, spawn_blocking},
-};
+use crate::simulation::Machine;
+use crate::spawn::{boxed, spawn_blocking};
 
 /// Whether this is a task of a simulated machine.
 pub fn is_simulated() -> bool {
