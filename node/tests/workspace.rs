@@ -319,7 +319,7 @@ const PROXY_LAYERS: [&str; 5] = [
     "inbound identity decision upstream observe plugins guard grpc built_in exchange protocol respond response_guard shutdown",
     "llm",
     "mcp",
-    "console_call pipeline playground pools rehearsal",
+    "boxed console_call pipeline playground pools rehearsal",
 ];
 
 /// The files and folders that may import a higher module.

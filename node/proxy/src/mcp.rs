@@ -64,8 +64,9 @@ use octelium_mcp::{Fault, Kind, Listing, Message, Method, Session, Version};
 use octelium_policy::Value;
 use tokio::time::Instant;
 
+pub use self::memory::Memory;
+pub(crate) use self::preview::preview;
 use self::{client::Client, target::Target};
-pub use self::{memory::Memory, preview::preview};
 use crate::{
     RouteContext,
     decision::in_flight,

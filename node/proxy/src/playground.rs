@@ -25,13 +25,12 @@ use serde_json::Value;
 
 pub use self::{chat::Chat, report::Problem};
 use crate::{
-    Now, Proxy,
+    Now, Proxy, boxed,
     decision::authorize,
     exchange::{Caller, Exchange, Id, Peer, Request},
     identity::authenticate,
     inbound::body,
     observe::{telemetry::timeline::Timeline, trace::Trace},
-    pipeline,
     protocol::Protocol,
     respond::{Code, Rejection},
     share,
@@ -195,7 +194,7 @@ impl<'a> Visitor<'a> {
         let (begun, epoch) = ((proxy.next_id(), Now::read().time), proxy.in_flight.epoch());
         let mut exchange = Exchange::new(request, begun, (Rc::new(peer), page.port, length), observed, epoch);
         exchange.request.portal_caller = Some(Box::new(self.caller.clone()));
-        Box::pin(pipeline::of_portal(proxy, &proxy.routes(), exchange)).await
+        boxed::serve_for_portal(proxy, &proxy.routes(), exchange).await
     }
 
     /// All of a body.

@@ -86,7 +86,7 @@ impl Reader for Offline {
 }
 
 /// Rehearses on a worker, which asks MCP servers for their lists as it would for the request.
-pub async fn on_worker(proxy: &Rc<Proxy>, question: &Question) -> Seen {
+pub(crate) async fn on_worker(proxy: &Rc<Proxy>, question: &Question) -> Seen {
     let Proxy { token_verifier: verifier, generated_configs: generated, .. } = &**proxy;
     Box::pin(Means { verifier, generated, proxy: Some(proxy) }.rehearse(question)).await
 }

@@ -263,14 +263,8 @@ async fn run(
         ("tunnels", loops.spawn_local(boxed_local(tunneled::serve(server.clone(), tunnels)))),
     ];
     if index == 0 {
-        names.push((
-            "probes",
-            loops.spawn_local(boxed_local(octelium_proxy::upstream::forward::probes::run(server.proxy.clone()))),
-        ));
-        names.push((
-            "batches",
-            loops.spawn_local(boxed_local(octelium_proxy::llm::settlement::run(server.proxy.clone()))),
-        ));
+        names.push(("probes", loops.spawn_local(octelium_proxy::boxed::probe_endpoints(server.proxy.clone()))));
+        names.push(("batches", loops.spawn_local(octelium_proxy::boxed::settle_batches(server.proxy.clone()))));
     }
     for socket in sockets {
         let listener = TcpListener::from_std(socket.listener)?;

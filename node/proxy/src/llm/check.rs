@@ -63,7 +63,7 @@ struct Checker<'a> {
 ///
 /// # Errors
 /// If the Service lacks the models.
-pub async fn run(
+pub(crate) async fn run(
     proxy: &Rc<Proxy>,
     (cause, caller): (&exchange::Request, Option<Caller>),
     request: &CheckModelsRequest,

@@ -25,7 +25,7 @@ use octelium_llm::{Protocol, json::Json};
 use tokio::time::timeout;
 
 use self::provider::Batch;
-pub use self::tasks::run;
+pub(crate) use self::tasks::run;
 pub(super) use self::{
     estimate::Estimate,
     poller::background::charge_response,

@@ -30,7 +30,7 @@ const DEFINITIONS_BYTES_MAX: usize = 3 << 20;
 ///
 /// # Errors
 /// A sentence, if the Session gets no list.
-pub async fn preview(
+pub(crate) async fn preview(
     proxy: &Rc<Proxy>,
     cause: &exchange::Request,
     service: &str,

@@ -6,9 +6,8 @@ use futures_util::{FutureExt, future::LocalBoxFuture};
 use http::Extensions;
 use octelium_control::{ModelsQuestion, ToolsQuestion};
 use octelium_proxy::{
-    Proxy,
+    Proxy, boxed,
     exchange::{self, Exchange},
-    llm, mcp,
 };
 use tokio::{sync::mpsc, time::timeout};
 
@@ -42,7 +41,7 @@ fn channel<Q: Send + 'static>(extensions: &mut Extensions) -> mpsc::Receiver<Q> 
 
 async fn preview_tools(proxy: Rc<Proxy>, cause: exchange::Request, mut questions: mpsc::Receiver<ToolsQuestion>) {
     if let Some(ToolsQuestion { service, session, with_definitions, reply }) = questions.recv().await {
-        reply.send(mcp::preview(&proxy, &cause, &service, session, with_definitions).await).ok(); // the call may have ended
+        reply.send(boxed::preview_tools(&proxy, &cause, &service, session, with_definitions).await).ok(); // the call may have ended
     }
 }
 
@@ -52,14 +51,14 @@ async fn check_models(
     mut questions: mpsc::Receiver<ModelsQuestion>,
 ) {
     if let Some(ModelsQuestion { request, reply }) = questions.recv().await {
-        let checked = llm::check::run(&proxy, (&cause, caller), &request).await;
+        let checked = boxed::check_models(&proxy, (&cause, caller), &request).await;
         reply.send(checked.map_err(|error| error.to_string())).ok(); // the call may have ended
     }
 }
 
 async fn rehearse(proxy: Rc<Proxy>, mut questions: mpsc::Receiver<octelium_control::why::WorkerQuestion>) {
     if let Some((question, reply)) = questions.recv().await
-        && let Ok(seen) = timeout(LISTS_WITHIN, octelium_proxy::rehearsal::on_worker(&proxy, &question)).await
+        && let Ok(seen) = timeout(LISTS_WITHIN, boxed::rehearse(&proxy, &question)).await
     {
         reply.send(seen).ok(); // the call may have ended
     }

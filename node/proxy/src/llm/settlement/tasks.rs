@@ -32,7 +32,7 @@ struct Tasks {
 }
 
 /// Runs on one worker of each node, and never returns. Only the leader asks providers.
-pub async fn run(proxy: Rc<Proxy>) {
+pub(crate) async fn run(proxy: Rc<Proxy>) {
     loop {
         let (running, pollers, sweeper, slots) = Default::default();
         Tasks { proxy: proxy.clone(), running, pollers, sweeper, slots }.run().await;

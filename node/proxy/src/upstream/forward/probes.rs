@@ -97,7 +97,7 @@ struct Prober {
 }
 
 /// Checks endpoints until it is dropped.
-pub async fn run(proxy: Rc<Proxy>) {
+pub(crate) async fn run(proxy: Rc<Proxy>) {
     let mut published = proxy.views.routes.follow();
     let mut prober = Prober {
         proxy,
