@@ -12,8 +12,8 @@ RANDOM = [
     (r"(?<=traceparent: 00-)[0-9a-f]{32}-[0-9a-f]{16}", "ID"),
     (r"(?<=x-request-id: )[0-9a-f]{32}", "ID"),
     (r"((?<=boundary=)|(?<=--))[0-9a-f]{32}", "BOUNDARY"),
-    (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "UID"),
 ]
+UID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
 
 def observe(gateway, cases):
@@ -28,17 +28,19 @@ def observe(gateway, cases):
         gateway.received.clear()
 
     records = gateway.stop()
+    users = {user["uid"]: user["name"] for record in records.values() if (user := record["entry"]["common"].get("userRef"))}
     rows = {}
     for name, (response, received) in exchanges.items():
         # Responses of the control API name no record.
         record = records.get(response.headers["x-octelium-request-id"], {})
         lines = [*of_response(response), *of_record(record), *of_upstreams(received)]
-        rows[name] = [normalize(line) for line in lines]
+        rows[name] = [normalize(line, users) for line in lines]
     return rows
 
 
-def normalize(line):
+def normalize(line, users):
     line = re.sub(r"eyJ[\w-]+\.([\w-]+)\.[\w-]+", lambda jwt: "JWT " + base64.urlsafe_b64decode(jwt[1] + "==").decode(), line)
+    line = re.sub(UID, lambda uid: f"UID({users[uid[0]]})" if uid[0] in users else "UID", line)
     for pattern, replacement in RANDOM:
         line = re.sub(pattern, replacement, line)
     return line.replace("\r", r"\r").replace("\n", r"\n").rstrip()
