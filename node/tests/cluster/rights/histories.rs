@@ -11,11 +11,9 @@ mod tasks;
 use std::{collections::BTreeMap, env, ops::Range, thread};
 
 use self::{model::Model, properties::Expectations, site::Site, tasks::Task};
-use crate::support::{api::Api, by_tier, calendar::wait_for_day};
+use crate::support::{api::Api, calendar::wait_for_day};
 
-const GATE_SEEDS: Range<usize> = 0..16;
-/// These run into every [`Case`].
-const FULL_SEEDS: Range<usize> = 0..48;
+const DEFAULT_SEEDS: Range<usize> = 0..48;
 const STEPS: usize = 6;
 /// Usage and accounts pile up, and each report reads them all.
 const SEEDS_PER_NODE: usize = 25;
@@ -131,7 +129,7 @@ impl Drop for History<'_> {
 
 #[tokio::test]
 async fn no_right_outgrows_or_outlives_its_grant() {
-    let seeds = Vec::from_iter(env::var("HISTORY_SEEDS").map_or(by_tier(GATE_SEEDS, FULL_SEEDS), |range| {
+    let seeds = Vec::from_iter(env::var("HISTORY_SEEDS").map_or(DEFAULT_SEEDS, |range| {
         let (start, end) = range.split_once("..").expect("HISTORY_SEEDS is a range, such as 0..1000");
         start.parse().unwrap()..end.parse().unwrap()
     }));
@@ -146,7 +144,7 @@ async fn no_right_outgrows_or_outlives_its_grant() {
         site.stop().await;
     }
     println!("{cases:?}");
-    if FULL_SEEDS.into_iter().all(|seed| seeds.contains(&seed)) {
+    if DEFAULT_SEEDS.into_iter().all(|seed| seeds.contains(&seed)) {
         assert_eq!(cases.len(), Case::COUNT, "some case never occurred");
     }
 }
