@@ -65,7 +65,8 @@ jobs:
         env:
           # The runner has 7 GB of memory, which is too little to optimize the node as a whole.
           CARGO_PROFILE_RELEASE_LTO: "off"
-          CARGO_BUILD_JOBS: "2"
+          # The largest crates take over 3 GiB each.
+          CARGO_BUILD_JOBS: "1"
         run: |
           cargo install --locked --no-track --target-dir target --root target/stage --path node
           cargo install --locked --no-track --target-dir target --root target/stage --path cli
