@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import random
+import secrets
 import socket
 import ssl
 
@@ -76,6 +77,9 @@ class ControlPlane:
         run("openssl", "genrsa", "-out", state / "accounts.key", "2048")
         self.issue("api", "/CN=api", f"IP:{self.address},IP:10.96.0.1,DNS:kubernetes.default.svc")
         self.issue("admin", "/O=system:masters/CN=admin", "DNS:admin")
+        token = secrets.token_hex()
+        self.supervisor.write("admin.token", token)
+        self.supervisor.write("tokens.csv", f"{token},admin,admin,system:masters")
         self.start_api()
         self.start_controller(
             "kube-controller-manager",
@@ -112,6 +116,7 @@ class ControlPlane:
             "--authorization-mode=Node,RBAC",
             f"--tls-cert-file={state}/api.crt",
             f"--tls-private-key-file={state}/api.key",
+            f"--token-auth-file={state}/tokens.csv",
             f"--client-ca-file={state}/ca.crt",
             f"--kubelet-client-certificate={state}/admin.crt",
             f"--kubelet-client-key={state}/admin.key",

@@ -4,6 +4,7 @@ mod containers;
 mod endpoints;
 mod gitops;
 mod members;
+mod rest;
 mod routes;
 mod server;
 mod service_accounts;

@@ -64,6 +64,8 @@ pub struct Server {
     namespaces: AtomicUsize,
     /// The first release that installed the CRDs of resources. Two first installations at once would both try to create them.
     crds_owner: Mutex<Option<String>>,
+    /// What `kubectl api-resources` listed last.
+    pub(super) resources: Mutex<Vec<Value>>,
 }
 
 impl Server {
@@ -100,6 +102,7 @@ impl Server {
             directory,
             namespaces: AtomicUsize::new(0),
             crds_owner: Mutex::new(None),
+            resources: Mutex::default(),
         };
         eventually("the API server starts", async || {
             assert!(server.supervisor.try_wait().unwrap().is_none(), "k8s/testenv api has failed");
@@ -139,6 +142,8 @@ impl Server {
         if !has_routes && owner.as_ref().is_some_and(|owner| *owner != release) {
             // Comparing them takes most of Helm's time. `k8s/check` tests how releases share them.
             helm.arg("--set=crds.install=false");
+            // The next costliest step downloads all schemas, although the API server checks each object itself.
+            helm.arg("--disable-openapi-validation");
         } else if all["gitops"]["enabled"] != false {
             owner.get_or_insert(release);
         }
@@ -182,7 +187,7 @@ impl Server {
         command
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(super) fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
@@ -211,7 +216,7 @@ impl Drop for Server {
     }
 }
 
-fn read(path: &Path) -> String {
+pub(super) fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
@@ -247,29 +252,9 @@ impl Release {
         self.try_kubectl(&["apply", "--filename=-"], &manifest.to_string()).await.unwrap();
     }
 
-    pub async fn get(&self, kind: &str, name: &str) -> Option<Value> {
-        let text = self.kubectl(&["get", kind, name, "--ignore-not-found", "--output=json"]).await;
-        (!text.trim().is_empty()).then(|| serde_json::from_str(&text).unwrap())
-    }
-
     pub async fn list(&self, kind: &str) -> Vec<Value> {
         let list: Value = serde_json::from_str(&self.kubectl(&["get", kind, "--output=json"]).await).unwrap();
         list["items"].as_array().unwrap().clone()
-    }
-
-    /// Sends a JSON merge patch. One that has the key `status` goes to that subresource.
-    pub async fn patch(&self, kind: &str, name: &str, patch: Value) {
-        let text = patch.to_string();
-        let mut arguments = vec!["patch", kind, name, "--type=merge", "--patch", text.as_str()];
-        if patch.get("status").is_some() {
-            arguments.push("--subresource=status");
-        }
-        self.kubectl(&arguments).await;
-    }
-
-    /// Deletes an object without waiting for its finalizers.
-    pub async fn delete(&self, kind: &str, name: &str) {
-        self.kubectl(&["delete", kind, name, "--wait=false"]).await;
     }
 
     /// Waits until the object exists and `holds` for it. A failure shows the object as it was last seen.
