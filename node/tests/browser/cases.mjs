@@ -261,7 +261,7 @@ await inBrowser("an invitation leads to an RS256 passkey, which only the portal'
 await browser.close();
 
 await test("with a certificate that the browser doesn't trust, the page names that cause", async () => {
-  const wary = await launch(false);
+  const wary = await launch(false, { isWhole: true });
   try {
     // No virtual authenticator: with one, Chromium doesn't look at the certificate.
     const page = await newTab(await wary.newContext({ ignoreHTTPSErrors: true }));

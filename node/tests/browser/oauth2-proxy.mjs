@@ -31,7 +31,7 @@ while (!(await fetch(`http://${gateway.proxy}/ping`).catch(() => false))) {
   assert.equal(proxy.exitCode, null);
   await setTimeout(50);
 }
-const browser = await launch(true, {}, gateway);
+const browser = await launch(true, { gateway });
 const page = await browser.newPage({ extraHTTPHeaders: { "X-Auth-Request-Email": "forged@example.com" } });
 page.setDefaultTimeout(60_000);
 

@@ -9,7 +9,7 @@ const gateway = JSON.parse(process.env.INPUT);
 const [HOME, ADMIN] = [`https://${gateway.host}/`, `https://${gateway.host}/admin?tab=orders`];
 const company = await provider();
 const [browser] = await Promise.all([
-  launch(true, {}, gateway),
+  launch(true, { gateway }),
   apply(
     { ...resource("Secret", "sso", {}), data: { value: SECRET } },
     resource("IdentityProvider", "company", {

@@ -133,8 +133,9 @@ export async function provider(accounts = {}, callback = `${PORTAL}/callback`) {
 /**
  * Starts Chromium, which finds the domain's hosts at the node, and no others but loopback. `trusts`: whether it imports the node's CA and the provider's.
  * With `gateway`, it also finds port 443 of that `host` at its `address`, and imports its `ca`.
+ * Unless `isWhole`, it is the headless shell: the same engine without windows and toolbars, which takes far less CPU.
  */
-export async function launch(trusts, more = {}, gateway = undefined) {
+export async function launch(trusts, { gateway = undefined, isWhole = process.env.CI_TIER === "full" } = {}) {
   const HOME = fs.mkdtempSync(path.join(home, "chromium-"));
   fs.mkdirSync(path.join(HOME, ".pki/nssdb"), { recursive: true });
   const authorities = trusts ? [path.join(dataDir, "ca.pem"), "ca.pem"].filter((file) => fs.existsSync(path.resolve(home, file))) : [];
@@ -148,9 +149,10 @@ export async function launch(trusts, more = {}, gateway = undefined) {
     await run("certutil", ["-A", "-d", `sql:${HOME}/.pki/nssdb`, "-t", "C,,", "-n", file, "-i", file]);
   }
   const folders = process.env.PATH.split(path.delimiter);
+  const programs = isWhole ? ["chromium"] : ["chromium-headless-shell", "chromium"];
   return chromium.launch({
-    executablePath: folders.map((folder) => path.join(folder, "chromium")).find((file) => fs.existsSync(file)),
-    env: { ...env, HOME, DBUS_SYSTEM_BUS_ADDRESS: "disabled:", DBUS_SESSION_BUS_ADDRESS: "disabled:", ...more },
+    executablePath: programs.flatMap((program) => folders.map((folder) => path.join(folder, program))).find((file) => fs.existsSync(file)),
+    env: { ...env, HOME, DBUS_SYSTEM_BUS_ADDRESS: "disabled:", DBUS_SESSION_BUS_ADDRESS: "disabled:" },
     args: [
       ...["background-networking", "component-update", "sync", "quic", "gpu"].map((name) => `--disable-${name}`),
       "--no-proxy-server",
