@@ -7,14 +7,14 @@ use tokio::process::Command;
 
 use super::levels::{empty, start_old};
 use crate::{
-    LAST_RELEASE, RELEASE_0_3, RELEASE_0_4,
+    LAST_RELEASE, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5,
     fixtures::nodes::questions::{Asker, Starting, example, usage_warnings},
     support::{process::command, tool},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_node_answers_the_questions_of_its_level_and_is_too_old_for_the_others() {
-    let releases = [(LAST_RELEASE, Level::TASKS), (RELEASE_0_4, Level::NOTIFIERS), (RELEASE_0_3, Level::ROTATION)];
+    let releases = [(RELEASE_0_5, Level::TASKS), (RELEASE_0_4, Level::NOTIFIERS), (RELEASE_0_3, Level::ROTATION)];
     for (release, level) in releases {
         let Some(release) = tool(release) else { continue };
         let asker = Asker::start().await;
@@ -35,8 +35,8 @@ async fn an_old_node_answers_the_questions_of_its_level_and_is_too_old_for_the_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_starting_node_of_the_last_release_is_missing_from_reports() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+async fn a_starting_node_of_0_5_is_missing_from_reports() {
+    let Some(release) = tool(RELEASE_0_5) else { return };
     let asker = Asker::start().await;
     let mut program = Command::new(release);
     program.env_clear().env("NO_COLOR", "1").kill_on_drop(true);
