@@ -12,7 +12,6 @@ mod console {
     mod chromium;
 }
 mod docker;
-// Tests start in the order of their names. This is the longest, and would run alone if it started late.
 mod exchanges;
 mod forward_proxy;
 mod grpc;

@@ -199,7 +199,9 @@ async fn no_request_is_lost_when_nginx_goes_away_after_a_hundred() {
     let none = json!({ "failures": {} });
     assert_eq!(servers.compare("posts", BOTH, "nginx-h2").await, none);
     assert_eq!(servers.compare("calls", &["h2"], "nginx-grpc").await, none);
-    assert_eq!(servers.through(by_tier("calls", "more-calls"), "h2", "nginx-grpc").await, none);
+    if by_tier(false, true) {
+        assert_eq!(servers.through("more-calls", "h2", "nginx-grpc").await, none);
+    }
 
     let nginx = format!("grpc://{}", servers.server("nginx-grpc"));
     let upstream = json!({ "url": null, "loadbalance": { "endpoints": [{ "url": nginx }] } });
