@@ -13,7 +13,7 @@ use octelium_policy::{
 use crate::{
     plans::{Plans, policies_of},
     router::{Access, Route, openapi},
-    sessions::{Gate, SessionEntry, gate, task},
+    sessions::{Gate, SessionEntry, gate, limits},
 };
 
 /// The User of the first administrator.
@@ -59,8 +59,8 @@ pub fn gates_then(
         Some(gate) if !is_passed_by_tool(gate, context) => {
             AccessDecision { is_allowed: false, reason: Reason::Gate(gate) }
         }
-        _ if let Some(limit) = task::exceeded(route, session, context) => {
-            AccessDecision { is_allowed: false, reason: Reason::Gate(Gate::Task(limit)) }
+        _ if let Some(limit) = limits::exceeded(route, session, context) => {
+            AccessDecision { is_allowed: false, reason: Reason::Gate(Gate::Limit(limit)) }
         }
         _ => match policies().into() {
             AccessDecision { reason: Reason::NoPolicyMatch { .. } | Reason::Approval { .. }, .. }
@@ -134,6 +134,7 @@ fn or_without_model(
 ) -> AccessDecision {
     let operation = context.request.and_then(|request| request.llm(LlmField::Operation).ok());
     let is_list = matches!(&operation, Some(Value::String(name)) if matches!(&**name, "LIST_MODELS" | "GET_MODEL"));
+    let as_sent = context;
     let context = Context { model: Some(&Value::Null), ..*context };
     let is_about_approval = match &denial.reason {
         Reason::PolicyMatch { rule, .. } => rule.approval.is_some(),
@@ -143,7 +144,9 @@ fn or_without_model(
         && !is_about_approval
         && could_allow(route, session, &context)
     {
-        return AccessDecision { is_allowed: true, reason: Reason::ModelData };
+        let policies: Vec<_> = policies_of(route, session).into_iter().map(AsRef::as_ref).collect();
+        let allowed = AccessDecision { is_allowed: true, reason: Reason::ModelData };
+        return octelium_policy::unmet_requirements(&policies, as_sent).map_or(allowed, AccessDecision::from);
     }
     let is_forbidden =
         || octelium_policy::surely_denies(policies_of(route, session).into_iter().map(AsRef::as_ref), &context);
@@ -175,14 +178,14 @@ pub fn could_send(
     let context = &Context { prospect: Some(prospect), ..*context };
     route.access == Access::Anonymous
         || session.is_none_or(is_open)
-            && task::exceeded(route, session, context).is_none()
+            && limits::exceeded(route, session, context).is_none()
             && octelium_policy::could_allow(policies, context)
 }
 
 /// Whether policies could allow some request of the caller in `context`, which has none.
 pub fn could_allow(route: &Route, session: Option<&SessionEntry>, context: &Context<'_>) -> bool {
     route.access == Access::Anonymous
-        || task::exceeded(route, session, context).is_none()
+        || limits::exceeded(route, session, context).is_none()
             && octelium_policy::could_allow(policies_of(route, session).into_iter().map(AsRef::as_ref), context)
 }
 

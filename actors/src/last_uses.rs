@@ -123,7 +123,7 @@ impl LastUses {
     pub fn note(&self, route: &Route, session: Option<&SessionEntry>, decision: &AccessDecision, now_unix: i64) {
         let rule = match &decision.reason {
             Reason::PolicyMatch { rule, .. } if decision.is_allowed => Some(rule),
-            Reason::Approval { rules } => rules.first(),
+            Reason::Approval { rules } => rules.iter().find(|rule| !rule.is_requirement),
             Reason::Anonymous | Reason::ModelData => None,
             _ => return,
         };

@@ -9,7 +9,9 @@ use octelium_api::{
         identity_provider::spec::{GroupRule, group_rule},
         session,
     },
-    duration, login, name,
+    duration,
+    edition::Edition,
+    login, name,
 };
 use octelium_consensus::{State, Stored, state::keyspace};
 use uuid::Uuid;
@@ -20,6 +22,17 @@ pub fn settings(state: &State) -> Option<&cluster_config::Spec> {
         Object::ClusterConfig(config) => config.spec.as_ref(),
         _ => None,
     }
+}
+
+/// The cluster's edition.
+pub fn edition(state: &State) -> Edition {
+    Edition::of(settings(state))
+}
+
+/// Whether only rules that name the control API make administrators.
+pub fn has_explicit_administrators(state: &State) -> bool {
+    let authorization = settings(state).and_then(|settings| settings.authorization.as_ref());
+    authorization.is_some_and(|block| block.explicit_administrators) || edition(state).has_explicit_administrators()
 }
 
 /// Whether people can log in with a passkey alone.

@@ -9,6 +9,7 @@ use std::{
 use octelium_api::{
     Kind, Object,
     core::{self, InlinePolicy},
+    edition::HTTP_READ_ONLY,
     meta::ObjectReference,
     name, route,
     validate::Violation,
@@ -20,10 +21,25 @@ use parking_lot::Mutex;
 /// Inline policies that are kept before unused ones are dropped.
 const INLINE_MIN: usize = 1024;
 
+/// What the ALLOW rules of a policy do.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Role {
+    /// They admit, as far as the Service's `allow` lets them.
+    Written,
+    /// See [`Policy::into_grant`].
+    Grant,
+    /// See [`Policy::compile_restricting`].
+    Restriction,
+}
+
+/// The uid of a policy's owner, its place there, and its role.
+type Key = (String, usize, Role);
+type Versioned = (String, Arc<Policy>);
+
 /// Policies by uid, each with the version that it was compiled from.
 #[derive(Default)]
 pub struct PolicyCache {
-    compiled: Mutex<HashMap<String, (String, Arc<Policy>)>>,
+    compiled: Mutex<HashMap<(String, Role), Versioned>>,
     inline: Mutex<Inline>,
 }
 
@@ -31,13 +47,13 @@ pub struct PolicyCache {
 /// when nobody uses them.
 #[derive(Default)]
 struct Inline {
-    compiled: HashMap<(String, usize), (String, Weak<Policy>)>,
+    compiled: HashMap<Key, (String, Weak<Policy>)>,
     /// The number of entries at which unused ones are dropped next.
     sweep_at: usize,
 }
 
 impl Inline {
-    fn insert(&mut self, key: (String, usize), version: String, policy: &Arc<Policy>) {
+    fn insert(&mut self, key: Key, version: String, policy: &Arc<Policy>) {
         if self.compiled.len() >= self.sweep_at {
             self.compiled.retain(|_, (_, policy)| policy.strong_count() > 0);
             self.sweep_at = INLINE_MIN.max(self.compiled.len() * 2);
@@ -81,13 +97,16 @@ fn compile(
     mut spec: core::policy::Spec,
     origin: Origin,
     team: Option<&str>,
+    role: Role,
 ) -> Result<Policy, Vec<octelium_policy::Error>> {
-    let policy = Policy::compile(&spec, origin.clone(), "spec").or_else(|errors| {
+    let compile = if role == Role::Restriction { Policy::compile_restricting } else { Policy::compile };
+    let policy = compile(&spec, origin.clone(), "spec").or_else(|errors| {
         spec.rules.retain(|rule| !rule.is_shadow);
-        let real = Policy::compile(&spec, origin, "spec")?;
+        let real = compile(&spec, origin, "spec")?;
         tracing::error!(?errors, "a shadow rule does not compile here: those of its policy are left out");
         Ok::<_, Vec<_>>(real)
     })?;
+    let policy = if role == Role::Grant { policy.into_grant() } else { policy };
     Ok(team.into_iter().fold(policy, Policy::of_team))
 }
 
@@ -102,23 +121,49 @@ impl PolicyCache {
         owner: &ObjectReference,
         team: Option<&str>,
     ) -> Collected {
+        self.collect_as(Role::Written, state, names, inline.iter().enumerate(), owner, team)
+    }
+
+    /// The same in any role. Each inline policy comes with its place in the owner.
+    pub(crate) fn collect_as<'p>(
+        &self,
+        role: Role,
+        state: &State,
+        names: &[String],
+        inline: impl Iterator<Item = (usize, &'p InlinePolicy)>,
+        owner: &ObjectReference,
+        team: Option<&str>,
+    ) -> Collected {
         let mut policies = Vec::new();
         for name in names {
             let mut next = Some(name.as_str());
             let author = name::suffix(name).filter(|namespace| state.team(namespace).is_some());
             while let Some(name) = next {
-                policies.push(self.named(state, name, author));
+                let only_denies = name == HTTP_READ_ONLY && crate::login::edition(state).read_only_admits_nobody();
+                policies.push(self.named(state, name, author, if only_denies { Role::Restriction } else { role }));
                 next = name::parent_policy(name).filter(|parent| Some(*parent) != author);
             }
         }
-        policies.extend(inline.iter().enumerate().map(|(place, policy)| self.inline(owner, place, policy, team)));
+        policies.extend(inline.map(|(place, policy)| self.inline(owner, place, policy, team, role)));
         Collected { policies, names_policies: !names.is_empty() }
     }
 
     /// A policy that the cluster derives from a resource. `number` tells those of one resource apart.
     pub(crate) fn derived(&self, owner: &Object, number: usize, policy: impl FnOnce() -> InlinePolicy) -> Arc<Policy> {
+        self.derived_in(None, owner, number, policy)
+    }
+
+    /// The same from what a team has written.
+    pub(crate) fn derived_in(
+        &self,
+        team: Option<&str>,
+        owner: &Object,
+        number: usize,
+        policy: impl FnOnce() -> InlinePolicy,
+    ) -> Arc<Policy> {
         let (owner, place) = (owner.reference(), usize::MAX - number);
-        self.cached(&owner, place, None).unwrap_or_else(|| self.inline(&owner, place, &policy(), None))
+        self.cached(&owner, place, team, Role::Grant)
+            .unwrap_or_else(|| self.inline(&owner, place, &policy(), team, Role::Grant))
     }
 
     /// A policy that denies everything, whatever others allow. It stands in for one that can't be known.
@@ -144,57 +189,67 @@ impl PolicyCache {
 
     /// Forgets one Policy.
     pub fn forget(&self, uid: &str) {
-        self.compiled.lock().remove(uid);
+        for role in [Role::Written, Role::Restriction] {
+            self.compiled.lock().remove(&(uid.to_owned(), role));
+        }
     }
 
     /// Forgets Policies that are gone.
     pub fn retain(&self, state: &State) {
-        self.compiled.lock().retain(|uid, _| state.get(Kind::Policy, uid).is_some());
+        self.compiled.lock().retain(|(uid, _), _| state.get(Kind::Policy, uid).is_some());
     }
 
-    fn cached(&self, owner: &ObjectReference, place: usize, team: Option<&str>) -> Option<Arc<Policy>> {
+    fn cached(&self, owner: &ObjectReference, place: usize, team: Option<&str>, role: Role) -> Option<Arc<Policy>> {
         let inline = self.inline.lock();
-        let (version, policy) = inline.compiled.get(&(owner.uid.clone(), place))?;
+        let (version, policy) = inline.compiled.get(&(owner.uid.clone(), place, role))?;
         policy.upgrade().filter(|policy| *version == owner.resource_version && policy.team().map(AsRef::as_ref) == team)
     }
 
-    fn inline(&self, owner: &ObjectReference, place: usize, policy: &InlinePolicy, team: Option<&str>) -> Arc<Policy> {
-        if let Some(policy) = self.cached(owner, place, team) {
+    fn inline(
+        &self,
+        owner: &ObjectReference,
+        place: usize,
+        policy: &InlinePolicy,
+        team: Option<&str>,
+        role: Role,
+    ) -> Arc<Policy> {
+        if let Some(policy) = self.cached(owner, place, team, role) {
             return policy;
         }
         // Compiled without the lock: each actor has its own kinds of owners, and neither should wait for the other.
         let origin = Origin::Inline { owner: owner.clone().into(), name: policy.name.clone() };
-        let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin, team) {
+        let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin, team, role) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(policy = policy.name, errors = ?errors, "an inline policy does not compile: its owner is denied");
                 Self::deny("an inline policy does not compile")
             }
         };
-        self.inline.lock().insert((owner.uid.clone(), place), owner.resource_version.clone(), &compiled);
+        self.inline.lock().insert((owner.uid.clone(), place, role), owner.resource_version.clone(), &compiled);
         compiled
     }
 
-    fn named(&self, state: &State, name: &str, team: Option<&str>) -> Arc<Policy> {
+    fn named(&self, state: &State, name: &str, team: Option<&str>, role: Role) -> Arc<Policy> {
         let Some(stored) = state.by_name(Kind::Policy, name) else {
             tracing::error!(policy = name, "a Policy that is attached does not exist: access is denied");
             return Self::deny("an attached Policy is missing");
         };
+        let key = (stored.object.uid().to_owned(), role);
         let mut compiled = self.compiled.lock();
-        if let Some((version, policy)) = compiled.get(stored.object.uid())
+        if let Some((version, policy)) = compiled.get(&key)
             && version == stored.object.resource_version()
         {
             return policy.clone();
         }
-        let policy = Self::compile(stored, team);
-        compiled.insert(stored.object.uid().to_owned(), (stored.object.resource_version().to_owned(), policy.clone()));
+        let policy = Self::compile(stored, team, role);
+        compiled.insert(key, (stored.object.resource_version().to_owned(), policy.clone()));
         policy
     }
 
-    fn compile(stored: &Stored, team: Option<&str>) -> Arc<Policy> {
+    fn compile(stored: &Stored, team: Option<&str>, role: Role) -> Arc<Policy> {
         let Object::Policy(resource) = &stored.object else { return Self::deny("not a Policy") };
         let spec = resource.spec.clone().unwrap_or_default();
-        match compile(spec, Origin::Named(stored.object.reference().into()), team) {
+        match compile(spec, Origin::Named(stored.object.reference().into()), team, role) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {
                 tracing::error!(

@@ -165,6 +165,7 @@ impl Reach {
             }
             let unknown = caller.part.map(|part| target.unknown_with(part));
             let mut context = caller.within(target.context(unknown.as_ref().unwrap_or(&target.unknown)));
+            context.caller_policies = Some([query.added, query.policies]);
             context.needs_explicit_rules &= !query.is_root;
             let outlook = target.outlook(&policies, &sifted, context, caller.part);
             if outlook.effect == Some(Effect::Deny) {
@@ -184,7 +185,7 @@ impl Reach {
     pub fn is_denied(&self, caller: &Caller, policies: &[Arc<Policy>], target: usize) -> bool {
         let target = &self.targets[target];
         let unknown = Unknown::new(target.parts.iter().copied().chain(caller.part).collect());
-        let context = caller.within(target.context(&unknown));
+        let context = Context { caller_policies: Some([&[], policies]), ..caller.within(target.context(&unknown)) };
         let policies: Vec<&Policy> = target.route.policies.iter().chain(policies).map(AsRef::as_ref).collect();
         let sifted: Vec<_> = policies.iter().map(|policy| caller.sift(policy)).collect();
         let outlook = target.outlook(&policies, &sifted, context, caller.part);

@@ -23,6 +23,7 @@ pub mod mcp;
 pub mod models;
 pub mod openapi;
 pub mod pins;
+mod policies;
 pub mod retry;
 pub mod route;
 pub mod routing;

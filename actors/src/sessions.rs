@@ -2,9 +2,11 @@
 //! Told by: the feed of the replicated state. Publishes: [`Sessions`].
 
 pub mod connections;
+pub mod credential;
 pub mod entry;
 pub mod gate;
 pub mod key_uses;
+pub mod limits;
 pub mod makers;
 pub mod payer;
 pub mod principal;

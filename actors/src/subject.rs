@@ -35,6 +35,8 @@ pub fn context_of<'a>(
         prospect: None,
         unknown: None,
         with_shadows: false,
+        service_view: Some(route),
+        caller_policies: session.map(|session| [&session.policies[..], &session.user.policies]),
         team: route.team(),
         needs_explicit_rules: route.needs_explicit_rules && !session.is_some_and(access::is_root),
         session: session.map(|session| subject(&session.session)),

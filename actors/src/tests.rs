@@ -153,6 +153,7 @@ pub(crate) fn route() -> Route {
         policies: vec![rule_for_all(rule::Effect::Allow)],
         names_policies: false,
         needs_explicit_rules: false,
+        edition: Default::default(),
         reads: Reads::default(),
         body: router::Body { buffer: false, json: false, bytes_max: 0 },
         pre_auth: Box::default(),

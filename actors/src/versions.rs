@@ -32,7 +32,8 @@ pub fn of(route: &Route, session: Option<&SessionEntry>) -> u128 {
                 entry.is_provider_off.into(),
                 entry.credential.expires_unix.unwrap_or_default(),
             ];
-            let ends = digest([ends.map(i64::to_le_bytes).as_flattened()]);
+            let scope = entry.credential.scope.as_deref().map(prost::Message::encode_to_vec).unwrap_or_default();
+            let ends = digest([ends.map(i64::to_le_bytes).as_flattened(), &scope]);
             [
                 rules,
                 versions(user).wrapping_add(teams(&entry.user.team_names)),

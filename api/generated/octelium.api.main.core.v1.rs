@@ -878,12 +878,15 @@ pub mod service {
         /// Where requests go: a URL, which may have a path. Implies `isPublic`. Since level 18.
         #[prost(string, tag = "10004")]
         pub upstream: ::prost::alloc::string::String,
-        /// Who may call the Service. Policies apply beside it. Since level 18.
+        /// Who may call the Service. In edition 2, no Policy admits anybody else. Since level 18.
         #[prost(message, optional, tag = "10005")]
         pub allow: ::core::option::Option<spec::Allow>,
         /// Upstreams and callers by path. The longest match wins. Implies `isPublic`. At most 64. Since level 18.
         #[prost(message, repeated, tag = "10006")]
         pub routes: ::prost::alloc::vec::Vec<spec::PathRoute>,
+        /// What binds whoever gets in. It admits nobody. At most 100. Since level 20.
+        #[prost(message, repeated, tag = "10007")]
+        pub require: ::prost::alloc::vec::Vec<super::Requirement>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -911,7 +914,7 @@ pub mod service {
             }
         }
         /// The requests under a path.
-        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct PathRoute {
             /// A prefix of whole segments, like `/api`. At most 256 bytes. Required.
             #[prost(string, tag = "1")]
@@ -922,6 +925,9 @@ pub mod service {
             /// Who alone may call it. Default: the callers of the enclosing route, or of the Service.
             #[prost(message, optional, tag = "3")]
             pub allow: ::core::option::Option<Allow>,
+            /// What binds its callers, beside the requirements of the enclosing routes and the Service. At most 100. Since level 20.
+            #[prost(message, repeated, tag = "4")]
+            pub require: ::prost::alloc::vec::Vec<super::super::Requirement>,
         }
         impl ::prost::Name for PathRoute {
             const NAME: &'static str = "PathRoute";
@@ -11889,6 +11895,13 @@ pub mod credential {
         /// Since level 14.
         #[prost(bool, tag = "10012")]
         pub without_roles: bool,
+        /// API_KEY only. Default: all that its User may call. In edition 1, a key without it also administers. Since level 20.
+        #[prost(message, optional, tag = "10013")]
+        pub scope: ::core::option::Option<spec::Scope>,
+        /// API_KEY only: Services that admit the key, within its `scope`, as if their `allow` listed it. At most 256. In edition 2,
+        /// only for a key whose User was made for it. Since level 20.
+        #[prost(string, repeated, tag = "10014")]
+        pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -11910,6 +11923,32 @@ pub mod credential {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Credential.Spec.Authorization".into()
+            }
+        }
+        /// The most that a key can do. It only narrows. With `models` or `tools`, and at most one Service, nothing else is open.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Scope {
+            /// Names of Services. At most 256. Default: all.
+            #[prost(string, repeated, tag = "1")]
+            pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Names of models, which may end with `*`. At most 256. Default: all.
+            #[prost(string, repeated, tag = "2")]
+            pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Names of MCP tools, which may end with `*`. At most 256. Default: all, and resources and prompts.
+            #[prost(string, repeated, tag = "3")]
+            pub tools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// The key has its User's roles in the cluster and in teams. Default: false.
+            #[prost(bool, tag = "4")]
+            pub may_administer: bool,
+        }
+        impl ::prost::Name for Scope {
+            const NAME: &'static str = "Scope";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Credential.Spec.Scope".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Credential.Spec.Scope".into()
             }
         }
         /// What the token of a Credential is.
@@ -13224,6 +13263,35 @@ impl ::prost::Name for Scope {
         "/octelium.api.main.core.v1.Scope".into()
     }
 }
+/// What a request must meet, whichever rule allows it. It needs `mark`, `approval` or `readOnly`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Requirement {
+    /// For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all.
+    #[prost(string, tag = "1")]
+    pub when: ::prost::alloc::string::String,
+    /// Only for a caller who has all of these marks. At most 32. Default: any caller.
+    #[prost(string, repeated, tag = "2")]
+    pub marked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The caller gets this mark before the request is served. A team's marks end with `.TEAM`.
+    #[prost(string, tag = "3")]
+    pub mark: ::prost::alloc::string::String,
+    /// The request passes once, after a person has agreed to it.
+    #[prost(message, optional, tag = "4")]
+    pub approval: ::core::option::Option<policy::spec::rule::Approval>,
+    /// The request is denied if it may change something. Not with `mark` or `approval`. Default: false.
+    #[prost(bool, tag = "5")]
+    pub read_only: bool,
+}
+impl ::prost::Name for Requirement {
+    const NAME: &'static str = "Requirement";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.Requirement".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.Requirement".into()
+    }
+}
 /// Rules that allow and deny requests, to be named where they hold.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Policy {
@@ -13264,6 +13332,9 @@ pub mod policy {
         /// None of its rules takes part, DENY rules neither. Default: false.
         #[prost(bool, tag = "4")]
         pub is_disabled: bool,
+        /// What binds the requests that the Policy applies to. It admits nobody. At most 100, together with `rules`. Since level 20.
+        #[prost(message, repeated, tag = "10000")]
+        pub require: ::prost::alloc::vec::Vec<super::Requirement>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -17301,6 +17372,9 @@ pub mod cluster_config {
         /// Where scheduled backups and access records go. Changing it takes the right to call `CreateBackup`. Since level 15.
         #[prost(message, optional, tag = "10002")]
         pub archive: ::core::option::Option<spec::Archive>,
+        /// Which meanings rules and keys have: 1 or 2. A manifest without it keeps the cluster's. Default: 1. Since level 20.
+        #[prost(uint32, tag = "10003")]
+        pub edition: u32,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -19975,6 +20049,11 @@ pub mod request_context {
             /// On whose behalf the caller says it asks, or empty.
             #[prost(string, tag = "10003")]
             pub end_user: ::prost::alloc::string::String,
+            /// The providers' models that `model` can lead to, in lower case: each as it is sent, and without its prefix and version.
+            #[prost(string, repeated, tag = "10004")]
+            pub provider_models: ::prost::alloc::vec::Vec<
+                ::prost::alloc::string::String,
+            >,
         }
         /// Nested message and enum types in `LLM`.
         pub mod llm {
@@ -21807,7 +21886,7 @@ pub mod budget {
         /// Counts only requests to these Services. At most 100. Default: all Services with models.
         #[prost(string, repeated, tag = "8")]
         pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// Counts only requests for these models, by the name that callers ask for. A name may end with `*`. At most 100.
+        /// Counts only requests for these models, under any of their names. A name may end with `*`. At most 100.
         /// Default: all.
         #[prost(string, repeated, tag = "9")]
         pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

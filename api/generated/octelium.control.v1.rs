@@ -5852,6 +5852,9 @@ pub struct AccessLogFilter {
     /// Only the requests that have started a task. With `task`, only those that have started one with that ID or name.
     #[prost(bool, tag = "18")]
     pub task_starts: bool,
+    /// Only the requests of the keys and other Credentials that have had this name, and of their tasks.
+    #[prost(string, tag = "19")]
+    pub key: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `AccessLogFilter`.
 pub mod access_log_filter {

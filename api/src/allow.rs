@@ -2,14 +2,13 @@
 //!
 //! Its ALLOW rule has the weakest priority, so that every DENY rule and approval still applies. On a route, provider, model or server,
 //! it also has a DENY rule of the strongest priority for everybody else.
+//!
+//! What CEL can't tell is a *term* in words, which only these rules can have: [`MODEL_TERM`] and [`GRANT_TERM`].
 
-mod conditions;
-mod models;
+pub(crate) mod conditions;
 
-use std::borrow::Cow;
-
-use self::conditions::{all, any, caller_in, cel, literal, none};
-pub use self::models::Overlap;
+pub use self::conditions::caller_in;
+use self::conditions::{all, any, cel, literal, none};
 use crate::{
     Kind,
     core::{
@@ -26,6 +25,7 @@ use crate::{
             },
         },
     },
+    llm::providers,
     long_form::routes::{is_under, under, under_in_any_case},
     mcp,
 };
@@ -34,8 +34,12 @@ use crate::{
 pub const OF_SERVICE: &str = "spec.allow";
 /// The most that a Service can have.
 pub(crate) const FIELDS_MAX: usize = 256;
+/// Begins the term for the requests that the rule's own provider or model serves. The router resolves their names.
+pub const MODEL_TERM: &str = "the model is ";
+/// The term for the requests that need not be the Service's own callers'.
+pub const GRANT_TERM: &str = "another allow, a team's share or a key's grant admits the request";
 const STRONGEST: i32 = -4;
-const WEAKEST: i32 = 4;
+pub(crate) const WEAKEST: i32 = 4;
 
 /// Whether a policy or rule of this name stands for an `allow`. A written name has no dot.
 pub fn is_field(name: &str) -> bool {
@@ -92,40 +96,64 @@ pub fn lists(allow: &Allow) -> [(&'static str, Kind, &[String]); 3] {
 
 /// The policies that stand for the `allow`s of a Service as it is written.
 pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
-    let Some(parts) = parts(written) else {
+    if fields(written).len() > FIELDS_MAX {
         // Validation refuses such a Service.
         return vec![inline(OF_SERVICE, [(Effect::Deny, all(Vec::new()))])];
-    };
+    }
+    let mut parts = routes(written);
+    parts.extend(of_models(written).into_iter().map(Part::from));
+    parts.extend(written.config.iter().flat_map(servers));
     let own = written.allow.iter().map(|allow| inline(OF_SERVICE, [(Effect::Allow, caller_in(allow))]));
     own.chain(parts.into_iter().map(Part::into_policy)).collect()
 }
 
-/// Writes the `allow`s of `written` out in `long`, which began as a copy of it and still has its `providers`.
-pub(crate) fn expand(written: &Spec, long: &mut Cow<'_, Spec>) {
-    let policies = policies(written);
-    if policies.is_empty() {
-        return;
+/// The policy by which a Service's own `allow` [bounds all others](crate::edition::Edition::allow_bounds_policies). Whoever is listed
+/// for an MCP server also needs the methods of the `handshake`.
+pub fn bound(written: &Spec, handshake: &[&str]) -> InlinePolicy {
+    let of_servers = written.config.iter().flat_map(servers).map(|server| caller_in(server.allow));
+    let is_handshake = cel(format!("ctx.request.mcp.method in {}", serde_json::json!(handshake)));
+
+    let mut admitted = Vec::from_iter(written.allow.as_ref().map(caller_in));
+    admitted.push(cel(GRANT_TERM.to_owned()));
+    admitted.push(all(vec![any(of_servers.collect()), is_handshake]));
+    inline(OF_SERVICE, [(Effect::Deny, none(admitted))])
+}
+
+/// The `allow` of a provider or a model.
+pub struct OfModels<'s> {
+    /// Its path.
+    pub path: String,
+    /// Its lists.
+    pub allow: &'s Allow,
+    /// The name of the provider or the model.
+    pub name: &'s str,
+    /// Whether that is a provider.
+    pub is_provider: bool,
+}
+
+/// Those of a Service as it is written.
+pub fn of_models(written: &Spec) -> Vec<OfModels<'_>> {
+    let Some((config, block)) = written.config.as_ref().and_then(|it| Some((it, llm_block(it)?))) else {
+        return Vec::new();
+    };
+    let path = |list: &str, index: usize| format!("spec.config{}.llm.{list}[{index}].allow", infix(config));
+
+    let of_providers = block.providers.iter().enumerate().filter_map(|(index, provider)| {
+        let allow = provider.allow.as_ref()?;
+        Some(OfModels { path: path("providers", index), allow, name: providers::name(provider), is_provider: true })
+    });
+    let of_models = block.models.iter().enumerate().filter_map(|(index, model)| {
+        let allow = model.allow.as_ref()?;
+        Some(OfModels { path: path("models", index), allow, name: &model.name, is_provider: false })
+    });
+    of_providers.chain(of_models).collect()
+}
+
+impl<'s> From<OfModels<'s>> for Part<'s> {
+    fn from(OfModels { path, allow, name, is_provider }: OfModels<'s>) -> Self {
+        let requests = cel([MODEL_TERM, if is_provider { "one of provider " } else { "" }, name].concat());
+        Self { path, allow, opens: requests.clone(), closes: requests }
     }
-    let long = long.to_mut();
-    long.authorization.get_or_insert_default().inline_policies.extend(policies);
-    models::restrict_targets(written, long);
-    fields_mut(long).into_iter().for_each(|field| *field = None);
-}
-
-/// The path within a target's `condition` from which a path of the long form stems, if that differs.
-pub(crate) fn written_path(written: &Spec, path: &str) -> Option<String> {
-    let is_wrapped = path.contains(".targets[") && path.contains(models::WRAPPED) && models::has_allow(written);
-    is_wrapped.then(|| path.replacen(models::WRAPPED, ".condition", 1))
-}
-
-/// The models that lead to a target of another model with an `allow`.
-pub fn overlaps(written: &Spec) -> Vec<Overlap> {
-    models::Access::of(written).map(|access| access.overlaps).unwrap_or_default()
-}
-
-/// Whether the rules of a Service would take too long to make or to compile.
-pub(crate) fn is_too_large(written: &Spec) -> bool {
-    parts(written).is_none()
 }
 
 /// A route, provider, model or server with an `allow`.
@@ -133,17 +161,17 @@ struct Part<'s> {
     path: String,
     allow: &'s Allow,
     /// The requests that it allows to those listed.
-    opens: Vec<Condition>,
+    opens: Condition,
     /// The requests that it denies to all others.
-    closes: Vec<Condition>,
+    closes: Condition,
 }
 
 impl Part<'_> {
     /// The caller comes first in each rule, so that a caller's plan keeps only one of the two.
     fn into_policy(self) -> InlinePolicy {
         let caller = caller_in(self.allow);
-        let denies = all(vec![none(vec![caller.clone()]), any(self.closes)]);
-        inline(&self.path, [(Effect::Deny, denies), (Effect::Allow, all(vec![caller, any(self.opens)]))])
+        let denies = all(vec![none(vec![caller.clone()]), self.closes]);
+        inline(&self.path, [(Effect::Deny, denies), (Effect::Allow, all(vec![caller, self.opens]))])
     }
 }
 
@@ -158,24 +186,13 @@ fn inline(path: &str, rules: impl IntoIterator<Item = (Effect, Condition)>) -> I
     InlinePolicy { name: path.to_owned(), spec: Some(policy::Spec { rules: rules.collect(), ..Default::default() }) }
 }
 
-/// `None` if they are too large.
-fn parts(spec: &Spec) -> Option<Vec<Part<'_>>> {
-    match fields(spec).len() {
-        0 => return Some(Vec::new()),
-        1..=FIELDS_MAX => {}
-        _ => return None,
-    }
-    let mut parts = routes(spec);
-    parts.extend(models::Access::of(spec)?.parts);
-    parts.extend(spec.config.iter().flat_map(servers));
-    Some(parts)
+/// Holds for the requests `under` a route's path. At a Service of mode GRPC, a request that is no call still has one.
+pub(crate) fn on_path(spec: &Spec, under: fn(Mode, &str) -> String, path: &str) -> Condition {
+    any([spec.mode(), Mode::Http].map(|mode| cel(under(mode, path))).into())
 }
 
 fn routes(spec: &Spec) -> Vec<Part<'_>> {
-    // At a Service of mode GRPC, a request that is no call still has a path.
-    let matches = |under: fn(Mode, &str) -> String, path: &str| {
-        any([spec.mode(), Mode::Http].map(|mode| cel(under(mode, path))).into())
-    };
+    let matches = |under: fn(Mode, &str) -> String, path: &str| on_path(spec, under, path);
     let routes = spec.routes.iter().enumerate();
     let routes: Vec<_> =
         routes.filter_map(|(index, route)| Some((index, route.path.as_str(), route.allow.as_ref()?))).collect();
@@ -187,9 +204,9 @@ fn routes(spec: &Spec) -> Vec<Part<'_>> {
         parts.push(Part {
             path: format!("spec.routes[{index}].allow"),
             allow,
-            opens: vec![all(vec![matches(under, path), outside_inner.clone()])],
+            opens: all(vec![matches(under, path), outside_inner.clone()]),
             // Many frameworks serve `/ADMIN` as `/admin`.
-            closes: vec![all(vec![matches(under_in_any_case, path), outside_inner])],
+            closes: all(vec![matches(under_in_any_case, path), outside_inner]),
         });
     }
     parts
@@ -199,7 +216,7 @@ fn servers(config: &Config) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     for (index, server) in mcp_block(config).into_iter().flat_map(|block| &block.servers).enumerate() {
         let Some(allow) = &server.allow else { continue };
-        let requests = vec![cel(format!("ctx.request.mcp.server == {}", literal(mcp::server_name(server))))];
+        let requests = cel(format!("ctx.request.mcp.server == {}", literal(mcp::server_name(server))));
         let path = format!("spec.config{}.mcp.servers[{index}].allow", infix(config));
         parts.push(Part { path, allow, opens: requests.clone(), closes: requests });
     }
@@ -211,7 +228,8 @@ fn infix(config: &Config) -> &'static str {
     if matches!(config.r#type, Some(Type::Http(_))) { ".http" } else { "" }
 }
 
-fn llm_block(config: &Config) -> Option<&Llm> {
+/// The `llm` block of a configuration in either form.
+pub fn llm_block(config: &Config) -> Option<&Llm> {
     if let Some(Type::Llm(block)) = &config.r#type { Some(&**block) } else { crate::llm::block(config) }
 }
 

@@ -47,8 +47,10 @@ impl Level {
     pub const SHORT_FORMS: Self = Self(18);
     /// Tasks, marks, and people's tokens by registration or exchange. Release 0.5.0 has this level.
     pub const TASKS: Self = Self(19);
+    /// Requirements, the scopes and grants of keys, and editions.
+    pub const SCOPES: Self = Self(20);
     /// This program's level.
-    pub const CURRENT: Self = Self::TASKS;
+    pub const CURRENT: Self = Self::SCOPES;
 }
 
 impl fmt::Display for Level {

@@ -11,11 +11,14 @@ use std::borrow::Cow;
 
 use crate::{
     allow,
-    core::service::{
-        Spec,
-        spec::{Config, Mode, config::Type},
+    core::{
+        InlinePolicy,
+        service::{
+            Spec,
+            spec::{Config, Mode, config::Type},
+        },
     },
-    llm, mcp,
+    llm, mcp, require,
     validate::Violation,
 };
 
@@ -55,11 +58,27 @@ pub fn is_public(spec: &Spec) -> bool {
     spec.is_public || is_short(spec)
 }
 
-/// A Service without its short fields. Its `llm` and `mcp` blocks stay where they are.
+/// A Service without its short fields. Its `llm` and `mcp` blocks stay as they are.
 pub fn written_out(spec: &Spec) -> Cow<'_, Spec> {
     let mut long = if is_short(spec) { Cow::Owned(with_upstreams(spec)) } else { Cow::Borrowed(spec) };
-    allow::expand(spec, &mut long);
+    let policies = policies(spec);
+    if !policies.is_empty() {
+        let long = long.to_mut();
+        long.authorization.get_or_insert_default().inline_policies.extend(policies);
+        long.allow = None;
+        long.require.clear();
+    }
     long
+}
+
+/// The inline policies that stand for a Service's `allow`s and `require`s.
+pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
+    [allow::policies(written), require::policies(written)].concat()
+}
+
+/// Whether the policy with this name is one of those.
+pub fn is_field(name: &str) -> bool {
+    allow::is_field(name) || require::is_field(name)
 }
 
 /// Writes out `upstream`, `routes` and the defaults of a short Service.
@@ -129,7 +148,6 @@ pub fn as_written(spec: &Spec, violations: &mut [Violation]) {
             "spec.config.upstream.url" if !spec.upstream.is_empty() => Some("spec.upstream".to_owned()),
             long => routes::written_path(spec, long).or_else(|| llm::providers::written_path(spec, long)),
         };
-        let short = short.or_else(|| allow::written_path(spec, path));
         *path = written_path(mode(spec), short.as_ref().unwrap_or(path));
     }
 }

@@ -33,9 +33,11 @@ mod plugins;
 pub mod policy_test;
 mod provider;
 mod references;
+mod require;
 mod retry;
 mod rewrite;
 mod route;
+mod scope;
 mod secret;
 mod service;
 mod short_form;
@@ -120,6 +122,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 && short_form::check(spec, &mut report)
                 && allow::check(spec, &mut report)
             {
+                require::of_service(spec, &mut report);
                 let (expanded, earlier) = (crate::long_form::expanded(spec), report.list.len());
                 llm::providers::check(spec, &mut report);
                 // A faulty provider would be reported again, in terms of configurations that nobody wrote.
@@ -155,6 +158,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
         Object::Credential(credential) => {
             if let Some(spec) = &credential.spec {
                 identity::credential(spec, now, &mut report);
+                scope::check(spec, &mut report);
             }
         }
         Object::Session(session) => {

@@ -108,6 +108,7 @@ fields!(pub LlmField {
     Operation = "operation",
     Route = "route",
     Model = "model",
+    ProviderModels = "providerModels",
     Stream = "stream",
     EstimatedInputTokens = "estimatedInputTokens",
     EstimateQuality = "estimateQuality",
@@ -301,6 +302,9 @@ impl<'a> Input<'a> {
         match (self.ctx.model, field) {
             (None, _) | (_, LlmField::Protocol | LlmField::Operation | LlmField::Route) => self.request()?.llm(field),
             (Some(model @ Value::String(_)), LlmField::Model) => Ok(model.clone()),
+            (Some(Value::String(model)), LlmField::ProviderModels) if let Some(service) = self.ctx.service_view => {
+                Ok(service.provider_models(model))
+            }
             (Some(_), _) => Err(EvalError::Unknown),
         }
     }

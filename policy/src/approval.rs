@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use crate::{
     Budget, Context, Decision, Effect, EvalError, Policy, Reason, RuleError, RuleId,
-    policy::{EnforcedRules, SLOTS},
+    policy::{EnforcedRules, Rule, SLOTS},
 };
 
 /// The rules with `approval` that match any reading of the request. Only an ALLOW rule with a lower priority exempts from one,
-/// and only among the cluster's rules, or among those of one team.
+/// and only among the cluster's rules, or among those of one team. Nothing exempts from a requirement.
 ///
 /// # Errors
 /// If such a rule fails. That denies: a caller could otherwise avoid it with a value of the wrong type.
@@ -26,7 +26,57 @@ pub fn approvals(policies: &[&Policy], ctx: &Context<'_>) -> Result<Vec<Arc<Rule
             of_one_author(&own, &reading, &mut budget, &mut found)?;
         }
     }
+    for policy in policies.iter().filter(|policy| policy.has_approvals()) {
+        for reading in [*ctx].into_iter().chain(ctx.other_readings()) {
+            required_by(policy, &reading, &mut budget, &mut found)?;
+        }
+    }
+    found.retain(|rule| rule.approval.is_some());
     Ok(found)
+}
+
+/// What requirements alone say against a request that is let in without a rule.
+pub fn unmet_requirements(policies: &[&Policy], ctx: &Context<'_>) -> Option<Decision> {
+    let denial = |reason| Some(Decision { effect: Effect::Deny, reason, failure: None });
+    let mut found = Vec::new();
+    let mut budget = Budget::new();
+    for ctx in crate::marks::variants(policies, *ctx) {
+        for policy in policies {
+            if let Err(RuleError { rule, error }) = required_by(policy, &ctx, &mut budget, &mut found) {
+                return denial(Reason::PolicyMatch { rule, error: Some(error) });
+            }
+        }
+    }
+
+    match found.iter().find(|rule| rule.approval.is_none()) {
+        Some(read_only) => denial(Reason::PolicyMatch { rule: Arc::clone(read_only), error: None }),
+        None if found.is_empty() => None,
+        None => denial(Reason::Approval { rules: found.into() }),
+    }
+}
+
+/// Adds the policy's requirements that hold the request back.
+fn required_by(
+    policy: &Policy,
+    ctx: &Context<'_>,
+    budget: &mut Budget,
+    found: &mut Vec<Arc<RuleId>>,
+) -> Result<(), RuleError> {
+    let holds_back = |rule: &&Rule| {
+        rule.id.is_requirement && (rule.id.approval.is_some() || rule.effect == Effect::Deny) && !policy.is_disabled()
+    };
+    let mut enforced = None;
+    for rule in policy.all_rules().iter().filter(holds_back) {
+        let failed = |error| RuleError { rule: Arc::clone(&rule.id), error };
+        if enforced.get_or_insert_with(|| policy.enforced_rules(ctx, budget)).map_err(failed)? == EnforcedRules::None {
+            break;
+        }
+        let is_new = !found.iter().any(|known| Arc::ptr_eq(known, &rule.id));
+        if is_new && policy.matches(rule, ctx, budget).map_err(failed)? {
+            found.push(Arc::clone(&rule.id));
+        }
+    }
+    Ok(())
 }
 
 fn of_one_author(

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use octelium_api::core::{
-    self,
-    condition::{Type, opa},
+use octelium_api::{
+    allow,
+    core::{
+        self,
+        condition::{Type, opa},
+    },
 };
 
 use crate::{
@@ -14,6 +17,7 @@ use crate::{
     parse::{self, Source},
     rego,
     schema::Ty,
+    term::Term,
 };
 
 /// The most children of one condition.
@@ -46,6 +50,7 @@ pub(crate) enum ConditionNode {
     Match(Arc<Expr>),
     Not(Arc<Expr>),
     Rego(Box<rego::Module>),
+    Term(Box<Term>),
     All(Box<[ConditionNode]>),
     Any(Box<[ConditionNode]>),
     NoneOf(Box<[ConditionNode]>),
@@ -69,6 +74,10 @@ pub(crate) struct Compiler {
     pub warnings: Vec<Error>,
     /// More of these, which only hold for anonymous Services: there is no `ctx.user`.
     pub anonymous_warnings: Vec<Error>,
+    /// Those of `warnings` that are about a missing value which could grant access.
+    pub unguarded: Vec<Error>,
+    /// The path of the `allow` that the conditions stand for, if they do.
+    pub field: Option<Box<str>>,
     pub reads: Reads,
     /// The purpose of the condition's rule, if it belongs to one.
     pub purpose: Option<Purpose>,
@@ -126,6 +135,10 @@ impl Compiler {
             None => ConditionNode::Never,
             Some(Type::MatchAny(true)) => ConditionNode::Always,
             Some(Type::MatchAny(false)) => ConditionNode::Never,
+            Some(Type::Match(text)) if let Some(term) = self.term_of(text) => self.term(term),
+            Some(Type::Not(text)) if let Some(term) = self.term_of(text) => {
+                ConditionNode::NoneOf([self.term(term)].into())
+            }
             Some(Type::Match(text)) => self.text(text, &format!("{path}.match"), level.negated, ConditionNode::Match),
             Some(Type::Not(text)) => self.text(text, &format!("{path}.not"), !level.negated, ConditionNode::Not),
             Some(Type::All(all)) => self.children(&all.of, &format!("{path}.all"), level, ConditionNode::All),
@@ -142,6 +155,21 @@ impl Compiler {
                 None => self.fail(&format!("{path}.opa"), "needs `inline`"),
             },
         }
+    }
+
+    fn term_of(&self, text: &str) -> Option<Term> {
+        let field = self.field.clone()?;
+        match text {
+            allow::GRANT_TERM => Some(Term::Granted),
+            _ if !text.starts_with(allow::MODEL_TERM) => None,
+            _ if self.allows => Some(Term::OpensModel(field)),
+            _ => Some(Term::ClosesModel(field)),
+        }
+    }
+
+    pub(crate) fn term(&mut self, term: Term) -> ConditionNode {
+        self.reads |= term.reads();
+        ConditionNode::Term(Box::new(term))
     }
 
     fn module(&mut self, text: &str, path: &str, level: Level) -> ConditionNode {
@@ -184,7 +212,13 @@ impl Compiler {
     }
 
     /// Compiles an expression. `negated`: whether the conditions around it negate it.
-    fn text(&mut self, text: &str, path: &str, negated: bool, make: fn(Arc<Expr>) -> ConditionNode) -> ConditionNode {
+    pub(crate) fn text(
+        &mut self,
+        text: &str,
+        path: &str,
+        negated: bool,
+        make: fn(Arc<Expr>) -> ConditionNode,
+    ) -> ConditionNode {
         let lowered = match &self.root {
             None => expression(text, path),
             Some(_) => parse::parse(Source { text, path }).and_then(|parsed| lower::lower(&parsed, self.root.clone())),
@@ -230,11 +264,14 @@ impl Compiler {
                 ),
                 _ => continue,
             };
-            let warnings = match absence {
-                Absence::Sometimes => &mut self.warnings,
-                Absence::Anonymous => &mut self.anonymous_warnings,
-            };
-            warnings.push(Error { message, hint: Some(hint), ..place });
+            let warning = Error { message, hint: Some(hint), ..place };
+            match absence {
+                Absence::Sometimes => {
+                    self.unguarded.extend((!is_hidden(&path)).then(|| warning.clone()));
+                    self.warnings.push(warning);
+                }
+                Absence::Anonymous => self.anonymous_warnings.push(warning),
+            }
         }
     }
 

@@ -115,21 +115,36 @@ pub(crate) fn holds<'a>(node: &'a ConditionNode, input: Input<'a>, budget: &mut 
             Err(EvalError::Missing) => Ok(false),
             Err(error) => Err(error),
         },
-        ConditionNode::All(of) => find(of, false, input, budget).map(|found| !found),
-        ConditionNode::Any(of) => find(of, true, input, budget),
-        ConditionNode::NoneOf(of) => find(of, true, input, budget).map(|found| !found),
+        ConditionNode::Term(term) => term.holds(input, budget),
+        ConditionNode::All(of) => find_node(of, false, input, budget).map(|found| !found),
+        ConditionNode::Any(of) => find_node(of, true, input, budget),
+        ConditionNode::NoneOf(of) => find_node(of, true, input, budget).map(|found| !found),
     }
+}
+
+fn find_node<'a>(
+    of: &'a [ConditionNode],
+    wanted: bool,
+    input: Input<'a>,
+    budget: &mut Budget,
+) -> Result<bool, EvalError> {
+    find(of.iter(), wanted, budget, |node, budget| holds(node, input, budget))
 }
 
 /// Whether any condition evaluates to `wanted`.
 ///
 /// An error ends the search, so that a later condition can't hide it. [`EvalError::Unknown`] doesn't end it: a later condition
 /// may decide without the request. It outweighs a later error, because with a request the search may end before that.
-fn find<'a>(of: &'a [ConditionNode], wanted: bool, input: Input<'a>, budget: &mut Budget) -> Result<bool, EvalError> {
+pub(crate) fn find<T>(
+    of: impl Iterator<Item = T>,
+    wanted: bool,
+    budget: &mut Budget,
+    holds: impl Fn(T, &mut Budget) -> Result<bool, EvalError>,
+) -> Result<bool, EvalError> {
     let mut unknown = false;
     for node in of {
         budget.spend(1)?;
-        match holds(node, input, budget) {
+        match holds(node, budget) {
             Ok(holds) if holds == wanted => return Ok(true),
             Ok(_) => {}
             Err(EvalError::Unknown) => unknown = true,

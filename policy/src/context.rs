@@ -1,8 +1,8 @@
 //! What a rule can see: the request, the caller, the Service, the time.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
-use crate::{EvalError, LlmField, McpField, OpenApiField, Unknown, Value};
+use crate::{EvalError, LlmField, McpField, OpenApiField, Policy, ServiceView, Unknown, Value};
 
 /// The request, as the proxy holds it. Methods are called only if a rule reads that part, maybe often: each must be cheap or
 /// cache its answer.
@@ -172,6 +172,10 @@ pub struct Context<'a> {
     pub upstream: Option<&'a dyn Subject>,
     /// `ctx.api`: what a call of the control API does to one resource.
     pub api: Option<&'a dyn Subject>,
+    /// What the rules of an `allow` need of the Service. `None` is unknown.
+    pub service_view: Option<&'a dyn ServiceView>,
+    /// The policies of the Session and of its User, among which those rules look for grants. `None` is unknown.
+    pub caller_policies: Option<[&'a [Arc<Policy>]; 2]>,
     /// The team that has written what is evaluated: that of the Service, or in a rule that of its policy.
     pub team: Option<&'a str>,
     /// What `now()` answers: nanoseconds since 1970.

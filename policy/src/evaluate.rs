@@ -85,7 +85,7 @@ pub fn decide<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Cont
 fn decide_for_session<'p>(policies: impl Iterator<Item = &'p Policy> + Clone, ctx: &Context<'_>) -> Decision {
     let policies = policies.map(|policy| policy.for_context(ctx));
     let decision = in_every_reading(ctx, |ctx, budget| decide_one(policies.clone(), ctx, budget));
-    match policies.clone().any(|policy| policy.approval_slots() != 0) {
+    match policies.clone().any(Policy::has_approvals) {
         true => approval::apply(decision, &policies.collect::<Vec<_>>(), ctx),
         false => decision,
     }

@@ -39,6 +39,26 @@ pub(crate) enum Expr {
     Bind(Box<[Expr; 2]>),
 }
 
+impl Expr {
+    /// Whether it has no value without a part of the input that is `chosen`.
+    pub(crate) fn needs(&self, chosen: &dyn Fn(&Access) -> bool) -> bool {
+        let any = |terms: &[Self]| terms.iter().any(|term| term.needs(chosen));
+        match self {
+            Self::Access(access) => chosen(access),
+            Self::Select(of, _) | Self::Not(of) | Self::Neg(of) | Self::InStrings(of, _) | Self::Matches(of, _) => {
+                of.needs(chosen)
+            }
+            Self::HasField(has) => has.operand.needs(chosen),
+            Self::Index(of, key) => of.needs(chosen) || key.needs(chosen),
+            Self::Equal(of, _) | Self::Compare(_, of) | Self::Arith(_, of) | Self::In(of) => any(&**of),
+            Self::Call(_, of) | Self::List(of) => any(of),
+            Self::Quantify(_, of) => of[0].needs(chosen),
+            Self::Collect(collect) => collect.range.needs(chosen),
+            _ => false,
+        }
+    }
+}
+
 /// `has(operand.name)`
 #[derive(Debug)]
 pub(crate) struct HasField {

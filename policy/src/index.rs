@@ -120,6 +120,7 @@ fn node_constraint(node: &ConditionNode) -> Option<PathConstraint<'_>> {
         | ConditionNode::Always
         | ConditionNode::Not(_)
         | ConditionNode::Rego(_)
+        | ConditionNode::Term(_)
         | ConditionNode::Any(_)
         | ConditionNode::NoneOf(_) => None,
     }

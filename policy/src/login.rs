@@ -49,7 +49,7 @@ fn could_be<'a>(wanted: bool, node: &'a ConditionNode, input: Input<'a>, budget:
     let (children, wanted, needs_all) = match node {
         ConditionNode::Never => return !wanted,
         ConditionNode::Always => return wanted,
-        ConditionNode::Rego(_) => return true,
+        ConditionNode::Rego(_) | ConditionNode::Term(_) => return true,
         ConditionNode::Match(expr) => return Interpreter::new(input, budget).test(expr) != Ok(!wanted),
         ConditionNode::Not(expr) => return Interpreter::new(input, budget).test(expr) != Ok(wanted),
         ConditionNode::All(of) => (of, wanted, wanted),

@@ -10,6 +10,7 @@ use crate::{
     eval::Interpreter,
     expr::Expr,
     policy::{EnforcedRules, Rule},
+    trace::Tracer,
 };
 
 /// Whether this path of `ctx.session` leads to the marks or their sources, or contains them.
@@ -24,7 +25,7 @@ pub(crate) fn if_named(reads: Reads, text: &str) -> Reads {
 }
 
 /// Each reading of the request, as the caller's and as its ancestors'.
-fn variants<'a>(policies: &[&Policy], ctx: Context<'a>) -> impl Iterator<Item = Context<'a>> {
+pub(crate) fn variants<'a>(policies: &[&Policy], ctx: Context<'a>) -> impl Iterator<Item = Context<'a>> {
     let callers = successors(Some(ctx), move |ctx| ctx.of_parent(policies.iter().copied()));
     callers.flat_map(|ctx| [ctx].into_iter().chain(ctx.other_readings()))
 }
@@ -59,6 +60,9 @@ pub fn depends_on_marks(policies: &[&Policy], ctx: &Context<'_>, open: &[&'stati
     let (unknown, mut budget) = (Unknown::new([open, &["marks"]].concat()), Budget::new());
     for ctx in variants(policies, Context { unknown: Some(&unknown), ..*ctx }) {
         for policy in policies.iter().filter(|policy| policy.reads().mark_rules) {
+            if policy.enforcement_conditions().all(|it| !it.reads().marks) && Tracer::is_ignored(policy, &ctx) {
+                continue;
+            }
             let of_rules = policy.all_rules().iter().map(|Rule { condition, .. }| condition);
             for condition in of_rules.chain(policy.enforcement_conditions()).filter(|it| it.reads().marks) {
                 if policy.holds(condition, &ctx, &mut budget).is_err()

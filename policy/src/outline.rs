@@ -14,6 +14,7 @@ use crate::{
     eval::Interpreter,
     expr::Expr,
     parse, scan,
+    term::Term,
     value::Val,
 };
 
@@ -86,6 +87,9 @@ impl<'p> Outline<'p> {
         let first = self.lines.len();
         let (text, sources) = match &source.r#type {
             _ if self.is_full() => return,
+            Some(Type::Match(words)) if matches!(node, ConditionNode::Term(term) if !matches!(**term, Term::When(_))) => {
+                (words.as_str(), &[][..])
+            }
             Some(Type::Match(text)) => return self.expression(&scan::tokens(text), depth),
             Some(Type::Not(_)) => ("not", &[][..]),
             Some(Type::Opa(_)) => ("Rego", &[][..]),
@@ -98,9 +102,13 @@ impl<'p> Outline<'p> {
         let (text, code) = (text.to_owned(), Code::Node(node));
         self.lines.push(Line { depth, text, code, is_input: false, reads: Reads::default() });
         match (node, &source.r#type) {
+            (ConditionNode::NoneOf(term), Some(Type::Not(words))) => {
+                self.condition(&core::Condition { r#type: Some(Type::Match(words.clone())) }, &term[0], depth + 1);
+            }
             (ConditionNode::All(of) | ConditionNode::Any(of) | ConditionNode::NoneOf(of), _) => {
                 sources.iter().zip(of).for_each(|(source, node)| self.condition(source, node, depth + 1));
             }
+            (ConditionNode::Term(term), _) => self.lines[first].reads = term.reads(),
             (ConditionNode::Rego(module), _) => {
                 self.lines[first].reads = module.reads();
                 for path in module.input_paths().iter().filter_map(|path| written(path)) {

@@ -9,12 +9,12 @@ use std::ops::BitAnd;
 
 use octelium_api::core;
 
-use crate::{Budget, Context, Effect, EvalError, Policy, Step, access::Input, policy::SLOTS, trace::Tracer};
+use crate::{Budget, Context, Effect, EvalError, Policy, Step, access::Input, trace::Tracer};
 
 /// What is known of a policy's rules, as a bit for each.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sifted {
-    /// The rules that may match, by effect.
+    /// The rules that may match, by effect. Requirements are among the denying.
     allowing: u128,
     denying: u128,
     /// Those whose condition is known to hold.
@@ -78,9 +78,10 @@ impl Policy {
         let (mut sifted, mut budget) = (Sifted::default(), Budget::new());
         for index in self.indexes() {
             let Some(result) = self.possible_result(index, ctx, &mut budget) else { continue };
-            match self.rule(index).effect {
-                Effect::Allow => sifted.allowing |= 1 << index,
-                Effect::Deny => sifted.denying |= 1 << index,
+            let rule = self.rule(index);
+            match rule.effect {
+                Effect::Allow if !rule.id.is_requirement => sifted.allowing |= 1 << index,
+                _ => sifted.denying |= 1 << index,
             }
             sifted.holding |= u128::from(result == Ok(true)) << index;
         }
@@ -93,7 +94,7 @@ impl Policy {
     }
 
     fn indexes(&self) -> std::ops::Range<usize> {
-        0..if self.is_disabled() { 0 } else { self.slot_range(SLOTS - 1).end }
+        0..if self.is_disabled() { 0 } else { self.all_rules().len() }
     }
 
     fn possible_result(&self, index: usize, ctx: &Context<'_>, budget: &mut Budget) -> Option<Result<bool, EvalError>> {
@@ -131,18 +132,22 @@ impl<'p> Outlook<'p> {
         let mut outlook =
             Self { effect: trace.effect.filter(|_| !is_cut_short), steps: trace.steps, approvals: Vec::new() };
         let mut budget = Budget::new();
-        for (&policy, sifted) in policies.iter().zip(sifted).filter(|(policy, _)| policy.approval_slots() != 0) {
+        for (&policy, sifted) in policies.iter().zip(sifted).filter(|(policy, _)| policy.has_approvals()) {
             let exempt_above = outlook.exempting_priority(policy);
             for index in policy.indexes() {
                 let rule = policy.rule(index);
                 if rule.id.approval.is_some()
-                    && rule.id.priority <= exempt_above
+                    && (rule.id.is_requirement || rule.id.priority <= exempt_above)
                     && let Some(result) = sifted.result(policy, index, ctx, &mut budget)
                 {
                     let (condition, source, rule) = (&rule.condition, &*rule.source, Some(&rule.id));
                     let step = Step { policy, rule, effect: "ALLOW", result, is_deciding: false, condition, source };
                     outlook.approvals.push(step);
                 }
+            }
+            // The trace never gets to a policy that has only requirements.
+            if policy.used_slots() == 0 {
+                outlook.steps.extend(Tracer::enforcement_steps(policy, ctx));
             }
         }
         outlook

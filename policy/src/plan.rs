@@ -172,7 +172,7 @@ impl Planner {
             }
         }
         let end = self.take_prepaid();
-        let asks = policies.iter().any(|policy| policy.approval_slots() != 0);
+        let asks = policies.iter().any(|policy| policy.has_approvals());
         let approving = policies.iter().filter(|_| asks).map(|policy| Arc::clone(policy)).collect();
         let parent = ctx.of_parent(policies.iter().map(|policy| &***policy));
         let parent = parent.map(|parent| Box::new(Self::default().plan(policies, &parent)));

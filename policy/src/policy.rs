@@ -1,12 +1,13 @@
 //! A policy: its rules in the order in which they decide.
 
 mod control_api;
+mod requirements;
 mod resource_rules;
 
 use std::{cell::Cell, ops::Range, sync::Arc};
 
 use octelium_api::{
-    Reference,
+    Reference, allow,
     core::policy::{Spec, spec},
 };
 use prost_reflect::prost::Message;
@@ -42,6 +43,13 @@ pub enum Origin {
     BuiltIn(String),
 }
 
+impl Origin {
+    /// The name of an inline policy. Empty for others.
+    pub fn inline_name(&self) -> &str {
+        if let Self::Inline { name, .. } = self { name } else { "" }
+    }
+}
+
 /// A rule as logs name it. Shared, so that a decision carries it without copying.
 #[derive(Debug, PartialEq)]
 pub struct RuleId {
@@ -55,6 +63,8 @@ pub struct RuleId {
     pub is_shadow: bool,
     /// Whether it might allow a call of the control API without naming the API.
     pub is_implicit: bool,
+    /// Whether it admits nobody, and no rule exempts from it.
+    pub is_requirement: bool,
     /// Who must agree to what it allows.
     pub approval: Option<spec::rule::Approval>,
 }
@@ -66,20 +76,24 @@ pub struct Policy {
     digest: u32,
     disabled: bool,
     attrs: Value,
-    /// Ordered by slot.
+    /// Ordered by slot, and then the requirements of marks and approvals.
     rules: Box<[Rule]>,
-    /// Where each slot begins in `rules`. The last entry is the end of `rules`.
+    /// Where each slot begins in `rules`. The last entry is the end of the last slot.
     starts: [u8; OWN_SLOTS + 1],
     /// A bit for each slot that has rules.
     used_slots: u64,
     /// The slots of its rules with `approval`, in the same form.
     approval_slots: u64,
+    /// Whether a rule or a requirement has `approval`.
+    has_approvals: bool,
+    is_grant: bool,
     /// The team that has written it.
     team: Option<Arc<str>>,
     enforcement: Box<[EnforcementRule]>,
     reads: Reads,
     warnings: Box<[Error]>,
     anonymous_warnings: Box<[Error]>,
+    unguarded: Box<[Error]>,
     /// This policy with its shadow rules, if it has any. They are in none of the fields above.
     shadowed: Option<Box<Self>>,
 }
@@ -122,38 +136,57 @@ impl Policy {
     /// # Errors
     /// Everything that is wrong with it.
     pub fn compile(spec: &Spec, origin: Origin, path: &str) -> Result<Self, Vec<Error>> {
+        Self::compile_with(spec, origin, path, true)
+    }
+
+    /// The same for a policy that must admit nobody. Its ALLOW rules are only exceptions to its own DENY rules, and their marks
+    /// and approvals become requirements.
+    ///
+    /// # Errors
+    /// As [`Self::compile`].
+    pub fn compile_restricting(spec: &Spec, origin: Origin, path: &str) -> Result<Self, Vec<Error>> {
+        Self::compile_with(&requirements::without_grants(spec), origin, path, false)
+    }
+
+    fn compile_with(spec: &Spec, origin: Origin, path: &str, admits: bool) -> Result<Self, Vec<Error>> {
         parse::on_deep_stack(path, || {
-            let mut all = Self::compile_here(spec, origin, path)?;
+            let mut all = Self::compile_here(spec, origin, path, admits)?;
             if spec.is_disabled || !spec.rules.iter().any(|rule| rule.is_shadow) {
                 return Ok(all);
             }
             let mut real = spec.clone();
             real.rules.retain(|rule| !rule.is_shadow);
-            let real = Self::compile_here(&real, Origin::clone(&all.origin), path)?;
+            let real = Self::compile_here(&real, Origin::clone(&all.origin), path, admits)?;
             Ok(Self {
                 reads: Reads { shadows: true, ..real.reads },
                 // These name each rule by its place among all.
                 warnings: std::mem::take(&mut all.warnings),
                 anonymous_warnings: std::mem::take(&mut all.anonymous_warnings),
+                unguarded: std::mem::take(&mut all.unguarded),
                 shadowed: Some(Box::new(all)),
                 ..real
             })
         })
     }
 
-    fn compile_here(policy: &Spec, origin: Origin, path: &str) -> Result<Self, Vec<Error>> {
+    fn compile_here(policy: &Spec, origin: Origin, path: &str, admits: bool) -> Result<Self, Vec<Error>> {
         let attrs = policy.attrs.as_ref().map_or_else(|| Value::map::<&str>([]), Value::from_struct);
-        let mut compiler = Compiler { attrs: Some(attrs.clone()), ..Compiler::default() };
+        let field = Some(origin.inline_name()).filter(|name| allow::is_field(name)).map(Box::from);
+        let mut compiler = Compiler { attrs: Some(attrs.clone()), field, ..Compiler::default() };
         let origin = Arc::new(origin);
-        for (name, count) in [("rules", policy.rules.len()), ("enforcementRules", policy.enforcement_rules.len())] {
+        for (name, count) in
+            [("rules", policy.rules.len() + policy.require.len()), ("enforcementRules", policy.enforcement_rules.len())]
+        {
             if count > RULES_MAX {
                 return Err(vec![Error::at(format!("{path}.{name}"), "more than 100 rules")]);
             }
         }
         let rules = policy.rules.iter().enumerate();
         let mut rules: Vec<Rule> = rules
-            .map(|(index, rule)| self::rule(&mut compiler, rule, &origin, &format!("{path}.rules[{index}]")))
+            .map(|(index, rule)| self::rule(&mut compiler, rule, &origin, &format!("{path}.rules[{index}]"), admits))
             .collect();
+        let required = policy.require.iter().enumerate();
+        rules.extend(required.map(|(index, it)| requirements::rule(&mut compiler, it, index, &origin, path)));
         let enforcement = policy.enforcement_rules.iter().enumerate();
         let enforcement: Box<[_]> = enforcement
             .map(|(index, rule)| enforcement_rule(&mut compiler, rule, &format!("{path}.enforcementRules[{index}]")))
@@ -170,11 +203,14 @@ impl Policy {
             // At most 100 rules.
             *start = rules.partition_point(|rule| slot(rule) < at) as u8;
         }
-        let used = rules.iter().fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule)));
-        let asking = rules.iter().filter(|rule| rule.id.approval.is_some() && !policy.is_disabled);
+        let in_slots = &rules[..usize::from(starts[OWN_SLOTS])];
+        let used = in_slots.iter().fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule)));
+        let asking = in_slots.iter().filter(|rule| rule.id.approval.is_some() && !policy.is_disabled);
         let mark_rules = compiler.reads.marks || rules.iter().any(|rule| rule.mark.is_some());
         Ok(Self {
             approval_slots: asking.fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule))),
+            has_approvals: !policy.is_disabled && rules.iter().any(|rule| rule.id.approval.is_some()),
+            is_grant: compiler.field.is_some(),
             origin,
             digest: digest([&*policy.encode_to_vec()]),
             disabled: policy.is_disabled,
@@ -185,6 +221,7 @@ impl Policy {
             team: None,
             enforcement,
             warnings: compiler.warnings.into(),
+            unguarded: compiler.unguarded.into(),
             anonymous_warnings: compiler.anonymous_warnings.into(),
             reads: if policy.is_disabled {
                 Reads::default()
@@ -205,6 +242,17 @@ impl Policy {
             shadowed: self.shadowed.map(|all| Box::new(all.of_team(team))),
             ..self
         }
+    }
+
+    /// Makes it one that names whom it admits where, as an `allow` does. No `allow` bounds such a policy.
+    #[must_use]
+    pub fn into_grant(self) -> Self {
+        Self { is_grant: true, ..self }
+    }
+
+    /// See [`Self::into_grant`].
+    pub fn is_grant(&self) -> bool {
+        self.is_grant
     }
 
     /// The team that has written it.
@@ -243,6 +291,11 @@ impl Policy {
         &self.anonymous_warnings
     }
 
+    /// Those of its [warnings](Self::warnings) in which a missing value could grant access, as in all anonymous ones.
+    pub fn unguarded(&self) -> &[Error] {
+        &self.unguarded
+    }
+
     /// Whether it is disabled, and so takes part in no decision.
     pub fn is_disabled(&self) -> bool {
         self.disabled
@@ -274,6 +327,10 @@ impl Policy {
 
     pub(crate) fn approval_slots(&self) -> u64 {
         self.approval_slots
+    }
+
+    pub(crate) fn has_approvals(&self) -> bool {
+        self.has_approvals
     }
 
     pub(crate) fn all_rules(&self) -> &[Rule] {
@@ -411,6 +468,9 @@ pub fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
 
 /// The slot of a rule: the strongest priority first, and DENY before ALLOW within a priority.
 fn slot(rule: &Rule) -> usize {
+    if rule.id.is_requirement && rule.effect == Effect::Allow {
+        return OWN_SLOTS;
+    }
     let priority = usize::try_from(rule.id.priority + PRIORITY_MAX).expect("rule() clamps priorities");
     priority * 2 + usize::from(rule.effect == Effect::Allow)
 }
@@ -423,7 +483,7 @@ fn condition(compiler: &mut Compiler, of: &octelium_api::core::Condition, path: 
     Condition::of(node, own)
 }
 
-fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: &str) -> Rule {
+fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: &str, admits: bool) -> Rule {
     let effect = match rule.effect() {
         spec::rule::Effect::Allow => Effect::Allow,
         spec::rule::Effect::Deny => Effect::Deny,
@@ -436,7 +496,7 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
     if priority != rule.priority {
         compiler.errors.push(Error::at(format!("{path}.priority"), "the priority must be from -4 to 4"));
     }
-    let grants = effect == Effect::Allow && rule.approval.is_none();
+    let grants = admits && effect == Effect::Allow && rule.approval.is_none();
     let mark = (!rule.mark.is_empty()).then(|| Arc::<str>::from(&*rule.mark));
     // A rule that asks for approval or marks also restricts, so its failures must not pass for `false`.
     compiler.allows = grants && mark.is_none();
@@ -449,6 +509,7 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
         priority,
         is_shadow: rule.is_shadow,
         is_implicit: grants && !control_api::is_explicit(condition.node(), true),
+        is_requirement: !admits && effect == Effect::Allow,
         approval: rule.approval.clone(),
     };
     Rule { id: Arc::new(id), effect, mark, condition, source }

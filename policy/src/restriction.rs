@@ -30,12 +30,11 @@ impl<'p> Restrictions<'p> {
         let deciding = steps.iter().find(|step| step.is_deciding);
         let weakest = deciding.and_then(|step| step.rule).map_or(i32::MAX, |rule| rule.priority);
         let mut budget = Budget::new();
-        for &policy in policies.iter().filter(|policy| policy.approval_slots() != 0) {
+        for &policy in policies.iter().filter(|policy| policy.has_approvals()) {
             let is_off = !policy.enforcement_reads_request()
                 && policy.enforced_rules(&ctx, &mut budget).is_ok_and(|rules| !rules.includes(Effect::Deny));
-            let slots = (0..SLOTS).filter(|slot| !is_off && policy.approval_slots() & (1 << slot) != 0);
-            for rule in slots.flat_map(|slot| policy.slot(slot)) {
-                let asks = rule.id.approval.is_some() && rule.id.priority <= weakest;
+            for rule in policy.all_rules().iter().filter(|_| !is_off) {
+                let asks = rule.id.approval.is_some() && (rule.id.is_requirement || rule.id.priority <= weakest);
                 if asks && policy.matches(rule, &ctx, &mut budget) != Ok(false) {
                     rules.push((policy, &rule.id, rule.condition.node()));
                 }
@@ -92,6 +91,9 @@ impl Term<'_> {
         let mut implies = |term: Term<'_>, callers| term.implies(policy, callers, budget);
         match self {
             Self::Node(ConditionNode::Match(expr)) => implies(Term::Cel(expr), callers),
+            Self::Node(ConditionNode::Term(term)) if let crate::term::Term::When(expr) = &**term => {
+                implies(Term::Cel(expr), callers)
+            }
             Self::Node(ConditionNode::Not(expr)) => implies(Term::Cel(expr), swapped),
             Self::Node(ConditionNode::All(of) | ConditionNode::Any(of)) => {
                 of.iter().all(|it| implies(Term::Node(it), callers))

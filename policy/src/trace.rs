@@ -80,9 +80,10 @@ pub fn trace_approvals<'p>(policies: &[&'p Policy], ctx: &Context<'_>) -> Trace<
         }
     };
     let step = |id: &Arc<RuleId>| {
-        let mut all = policies.iter().copied().flat_map(|policy: &'p Policy| {
-            (0..SLOTS).flat_map(move |slot| policy.slot(slot)).map(move |rule| (policy, rule))
-        });
+        let mut all = policies
+            .iter()
+            .copied()
+            .flat_map(|policy: &'p Policy| policy.all_rules().iter().map(move |rule| (policy, rule)));
         let (policy, rule) = all.find(|(_, rule)| Arc::ptr_eq(&rule.id, id))?;
         let (is_deciding, condition, source) = (effect.is_some(), &rule.condition, &*rule.source);
         Some(Step { policy, rule: Some(&rule.id), effect: "ALLOW", result, is_deciding, condition, source })
@@ -130,6 +131,14 @@ impl<'p, 'c> Tracer<'p, 'c> {
     /// Whether the policy is switched off, whatever is unknown.
     pub(crate) fn is_ignored(policy: &Policy, ctx: &Context<'_>) -> bool {
         Tracer::new(ctx, &mut Budget::new()).enforced(policy) == Ok(Some(EnforcedRules::None))
+    }
+
+    /// The steps of the enforcement rules that may switch the policy off.
+    pub(crate) fn enforcement_steps(policy: &'p Policy, ctx: &Context<'_>) -> Vec<Step<'p>> {
+        let mut budget = Budget::new();
+        let mut tracer = Tracer::new(ctx, &mut budget);
+        _ = tracer.enforced(policy);
+        tracer.steps
     }
 
     /// The effect if none of the rules matches that may.

@@ -37,17 +37,14 @@ use super::{
     header_rules::HeaderRules,
     mcp, models,
     openapi::Api,
+    policies,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
     routing::Routing,
     subrequests::{self, Subrequests},
     upstream_auth::{TokenClient, UpstreamAuth},
     visibility::Visibility,
 };
-use crate::{
-    policies::PolicyCache,
-    subject::Resource,
-    teams::{Confinement, users},
-};
+use crate::{login, policies::PolicyCache, subject::Resource, teams::Confinement};
 
 /// The limit for a buffered body if the Service sets none.
 const BODY_BYTES_DEFAULT: usize = 32 << 20;
@@ -79,6 +76,26 @@ pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>>
         long_form::as_written(written, std::slice::from_mut(&mut target.violation));
     }
     if violations.is_empty() { Ok(unpriced) } else { Err(violations) }
+}
+
+/// The models of a Service to which the `allow` of another one applies.
+pub fn overlaps(service: &Service) -> Vec<models::Overlap> {
+    if service.spec.iter().flat_map(octelium_api::allow::of_models).all(|allow| allow.is_provider) {
+        return Vec::new();
+    }
+    let mut named = HashMap::new();
+    let (config, ..) =
+        configs(service, &long_form(service), &Upstreams::default(), &mut Vec::new(), &mut named, &mut Vec::new());
+    let allows = allows(service, config.as_deref(), &mut Vec::new());
+
+    let all = config.iter().chain(named.values()).filter_map(|config| config.models.as_ref());
+    all.flat_map(|models| allows.overlaps(models)).collect()
+}
+
+fn allows(service: &Service, config: Option<&EffectiveConfig>, violations: &mut Vec<Violation>) -> models::Allows {
+    let models = config.and_then(|config| config.models.as_ref());
+    let Some((written, models)) = service.spec.as_ref().zip(models) else { return models::Allows::default() };
+    models::Allows::compile(written, models).map_err(|errors| violations.extend(errors)).unwrap_or_default()
 }
 
 fn long_form(service: &Service) -> Cow<'_, Spec> {
@@ -122,54 +139,11 @@ pub fn route(
     let cors = cors(&spec, &mut violations);
     let (pre_auth, pre_auth_shadows) = shadow::split(pre_auth(service, &spec, &mut violations));
 
-    let authorization = spec.authorization.clone().unwrap_or_default();
-    let mut collected = policy_cache.collect(
-        state,
-        &authorization.policies,
-        &authorization.inline_policies,
-        &stored.object.reference(),
-        team.map(|team| team.name),
-    );
-    match namespace.map(|namespace| (&namespace.object, namespace)) {
-        Some((Object::Namespace(resource), namespace)) => {
-            let authorization = resource.spec.clone().unwrap_or_default().authorization.unwrap_or_default();
-            collected.extend(policy_cache.collect(
-                state,
-                &authorization.policies,
-                &authorization.inline_policies,
-                &namespace.object.reference(),
-                None,
-            ));
-        }
-        _ => violations.push(Violation {
-            path: "metadata.name".into(),
-            message: format!("Namespace `{namespace_name}` is missing"),
-        }),
+    if namespace.is_none() {
+        let message = format!("Namespace `{namespace_name}` is missing");
+        violations.push(Violation { path: "metadata.name".into(), message });
     }
-    let mut needs_explicit_rules = false;
-    if let Some(cluster) = state.list(Kind::ClusterConfig).next()
-        && let Object::ClusterConfig(resource) = &cluster.object
-    {
-        let authorization = resource.spec.clone().unwrap_or_default().authorization.unwrap_or_default();
-        needs_explicit_rules = authorization.explicit_administrators && name == octelium_api::name::API_SERVICE;
-        collected.extend(policy_cache.collect(
-            state,
-            &authorization.policies,
-            &authorization.inline_policies,
-            &cluster.object.reference(),
-            None,
-        ));
-    }
-
-    let access = match (spec.is_anonymous, authorization.enable_anonymous) {
-        (false, _) => Access::Session,
-        (true, false) if team.is_some() => {
-            collected.policies.push(policy_cache.derived(&stored.object, 0, users::anonymous_policy));
-            Access::AnonymousWithPolicy
-        }
-        (true, false) => Access::Anonymous,
-        (true, true) => Access::AnonymousWithPolicy,
-    };
+    let (access, collected) = policies::collect(state, policy_cache, &stored.object, &spec, namespace);
     let mut reads = Reads::default();
     if access != Access::Anonymous {
         reads = collected.policies.iter().fold(reads, |reads, policy| reads | policy.reads());
@@ -183,7 +157,8 @@ pub fn route(
     reads = routing.iter().flat_map(|routing| routing.configs()).fold(reads, |reads, config| reads | config.reads());
     let subrequests = Subrequests::compile(service, &spec, upstreams).map(Box::new);
     reads |= subrequests.as_deref().map(Subrequests::reads).unwrap_or_default();
-    let llm = models::service(&spec, state, upstreams).map(Box::new);
+    let llm = models::service(&spec, state, upstreams)
+        .map(|llm| Box::new(models::LlmService { allows: allows(service, config.as_deref(), &mut violations), ..llm }));
     let openapi = Api::compile(&spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mcp = mcp::service(&spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mut body = body(spec.config.as_ref().and_then(http_of));
@@ -212,7 +187,8 @@ pub fn route(
         access,
         policies: collected.policies,
         names_policies: collected.names_policies,
-        needs_explicit_rules,
+        needs_explicit_rules: name == octelium_api::name::API_SERVICE && login::has_explicit_administrators(state),
+        edition: login::edition(state),
         reads,
         cors: cors.map(Box::new),
         authentication: spec.authentication.as_ref().map(|block| Box::new(Authentication::compile(block))),

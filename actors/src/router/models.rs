@@ -1,5 +1,6 @@
 //! The models of a configuration, compiled: which targets serve a name, and which budgets a request passes.
 
+mod allow;
 pub mod amend;
 pub mod budget;
 mod cache;
@@ -7,6 +8,7 @@ mod compile;
 pub mod conversation;
 mod cooling;
 mod health;
+mod identity;
 mod lent;
 mod prefixes;
 mod prices;
@@ -33,8 +35,10 @@ use octelium_policy::{Condition, Expression, Reads};
 
 pub(super) use self::compile::{Compiler, service};
 pub use self::{
+    allow::{Allows, Overlap},
     cache::Cache,
     health::{Averages, Health, List, Outage},
+    identity::Resolved,
     lent::{ClusterTargets, Funding},
     prefixes::{CachedPrefix, Prefixes},
     prices::Unpriced,
@@ -68,6 +72,8 @@ pub struct LlmService {
     pub has_models: bool,
     /// The operator's tables of prices.
     pub prices: tables::Prices,
+    /// Who may use its providers and models.
+    pub allows: Allows,
 }
 
 /// The `llm` block of a configuration.
@@ -108,6 +114,8 @@ pub struct Models {
 pub struct ModelRoute {
     /// As it is written.
     pub name: Arc<str>,
+    /// Whether it has its own `allow`.
+    pub has_allow: bool,
     /// Who serves it.
     pub targets: Box<[Arc<Target>]>,
     /// Which target comes first.
@@ -136,6 +144,8 @@ pub struct ModelRoute {
 pub struct Target {
     /// The parts of its configuration that make and send a request.
     pub config: Arc<EffectiveConfig>,
+    /// The name of its provider, from which its configuration may inherit.
+    pub provider: Box<str>,
     /// Its provider's entry in the catalog.
     pub known: Option<&'static catalog::Provider>,
     /// Equal for targets with the same upstream, credential and header rules.

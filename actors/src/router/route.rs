@@ -74,6 +74,8 @@ pub struct Route {
     pub(crate) names_policies: bool,
     /// Whether it stands for the control API, and the ClusterConfig has `explicitAdministrators`.
     pub needs_explicit_rules: bool,
+    /// The cluster's.
+    pub edition: octelium_api::edition::Edition,
     /// Whether it stands for one of Kubernetes' routes, whose backends expect no more changes than the route asks for.
     pub is_transparent: bool,
     /// Whether callers without HTTPS are sent there.

@@ -104,6 +104,16 @@ pub struct CredentialState {
     pub is_without_roles: bool,
     /// Whether it is an API key.
     pub is_key: bool,
+    /// A key's scope, with the full names of its Services. `None` if its lists are empty.
+    pub scope: Option<Arc<core::credential::spec::Scope>>,
+    /// Those of its `grants` that count.
+    pub grants: Box<[String]>,
+    /// Whether both were [read from rules](octelium_api::scope::as_data).
+    pub has_generated_rules: bool,
+    /// Whether its User was made for it.
+    pub has_own_user: bool,
+    /// Whether its policies admit it nowhere.
+    pub only_narrows: bool,
 }
 
 /// A Session and all that a decision about it needs.

@@ -7,7 +7,7 @@ use octelium_api::core::{
 };
 use octelium_policy::Grpc;
 
-use super::{SessionEntry, Standing, scope, task};
+use super::{SessionEntry, Standing, limits::Limit, scope};
 
 /// A gate that is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,8 +34,8 @@ pub enum Gate {
     ClientTypeInvalid,
     /// The Session's scopes don't reach this far.
     ScopeUnauthorized,
-    /// The request is beyond a task's limits.
-    Task(task::Limit),
+    /// The request is beyond the limits of a key or task.
+    Limit(Limit),
 }
 
 impl Gate {
@@ -53,7 +53,7 @@ impl Gate {
             Self::DeviceLocked => "DEVICE_LOCKED",
             Self::ClientTypeInvalid => "SESSION_CLIENT_TYPE_INVALID",
             Self::ScopeUnauthorized => "SCOPE_UNAUTHORIZED",
-            Self::Task(limit) => limit.name(),
+            Self::Limit(limit) => limit.name(),
         }
     }
 }

@@ -146,7 +146,7 @@ impl Principal {
             return Some("the token is a task's, so it administers nothing; use your own log-in".to_owned());
         }
         if self.is_without_roles {
-            return Some("the key has `withoutRoles`, so it administers nothing; log in instead".to_owned());
+            return Some("the key wasn't made to administer: it lacks `scope.mayAdminister`, or has `withoutRoles`; log in instead".to_owned());
         }
         if let Some(Maker { name, standing, .. }) = self.sponsors().iter().find(|maker| maker.has_left()) {
             let standing = standing.word();
@@ -171,7 +171,8 @@ impl Principal {
         if self.is_confined { self.teams().next() } else { None }
     }
 
-    /// The team for which it works in a request. A member does so only at the team's Services and within its shares.
+    /// The team for which it works in a request. A member does so only at the team's Services, within its shares, and
+    /// with the models whose `allow` lists it.
     /// `item` is the model, tool or operation.
     #[inline]
     pub fn team_at(&self, route: &Route, item: Option<&str>) -> Option<Team<'_>> {
@@ -187,9 +188,24 @@ impl Principal {
                 })
             })
         };
-        let owner = self.teams().find(|team| route.team() == Some(team.name));
-        // A locked team still pays, or its members would escape its Budget where another rule lets them in.
-        owner.or_else(|| self.teams().filter(is_shared).min_by_key(|team| team.is_locked))
+        let rank = |team: &Team<'_>| {
+            let is_owner = route.team() == Some(team.name);
+            let is_shared = is_shared(team);
+            let by_model = item.and_then(|model| route.rank_of_team(model, team.name)).filter(|_| !team.is_locked);
+            let by_service =
+                route.llm.as_ref().is_some_and(|llm| llm.allows.teams_of_service.iter().any(|it| it == team.name));
+            // A team sets its own prices, so it can't make another one pay by listing it.
+            let is_listed = (by_model.is_some() || by_service) && route.team().is_none();
+            // A locked team still pays, or its members would escape its Budget where another rule lets them in.
+            (is_owner || is_shared || is_listed).then_some((
+                by_model.is_none(),
+                by_model,
+                !is_owner,
+                team.is_locked,
+                !by_service,
+            ))
+        };
+        self.teams().filter_map(|team| Some((rank(&team)?, team))).min_by_key(|(rank, _)| *rank).map(|(_, team)| team)
     }
 }
 

@@ -20,7 +20,8 @@ use uuid::Uuid;
 
 use super::{
     Connection, Maker, Principal, Standing,
-    entry::{CredentialState, DeviceEntry, LiveToken, SessionEntry, UserEntry},
+    credential::state_of,
+    entry::{DeviceEntry, LiveToken, SessionEntry, UserEntry},
     key_uses::{Key, LastUse, PERIOD_SECONDS},
     payer::GroupSizes,
     task::DEPTH_MAX,
@@ -158,7 +159,9 @@ impl Table {
                 Object::Session(_) => drop(sessions.insert(any.object.uid().to_owned())),
                 Object::Group(_) => drop(groups.insert(any.object.name().to_owned())),
                 // Each log-in changes the Credential's count of uses, which doesn't matter to its Sessions.
-                Object::Credential(_) if before.map(state_of) != after.map(state_of) => {
+                Object::Credential(_)
+                    if before.map(|it| state_of(old, &it.object)) != after.map(|it| state_of(new, &it.object)) =>
+                {
                     owners.insert(any.object.uid().to_owned());
                 }
                 Object::Device(_) => drop(owners.insert(any.object.uid().to_owned())),
@@ -197,6 +200,9 @@ impl Table {
             let touched =
                 self.users.values().filter(|entry| providers_changed || entry.kind == user::spec::Type::Human);
             users.extend(touched.map(|entry| entry.reference.uid.clone()));
+        }
+        if login::edition(old) != login::edition(new) {
+            users.extend(self.users.keys().cloned());
         }
         for owner in &owners {
             sessions.extend(new.owned_by(Kind::Session, owner).map(|session| session.object.uid().to_owned()));
@@ -327,14 +333,11 @@ impl Table {
         let spec = resource.spec.clone().unwrap_or_default();
         let status = resource.status.as_ref()?;
         let user = self.users.get(&status.user_ref.as_ref()?.uid)?.clone();
-        let authorization = spec.authorization.clone().unwrap_or_default();
-        let mut collected = self.policy_cache.collect(
-            state,
-            &authorization.policies,
-            &authorization.inline_policies,
-            &stored.object.reference(),
-            user.team(),
-        );
+        // A missing Credential was used up. (Deleting one by hand ends its Sessions in the same change.)
+        let made_by = credential_uid(Some(status)).and_then(|uid| state.get(Kind::Credential, uid));
+        let credential = made_by.map(|it| state_of(state, &it.object)).unwrap_or_default();
+        let mut collected =
+            credential.policies(state, &self.policy_cache, &stored.object, made_by.map(|it| &it.object), user.team());
         let device = match &status.device_ref {
             // Without its Device, a Session would escape that one's state and policies.
             Some(reference) => Some(state.get(Kind::Device, &reference.uid)?),
@@ -344,9 +347,6 @@ impl Table {
             let (named, inline) = (object.attached_policies(), object.inline_policies());
             collected.extend(self.policy_cache.collect(state, named, inline, &object.reference(), user.team()));
         }
-        // A missing Credential was used up. (Deleting one by hand ends its Sessions in the same change.)
-        let made_by = credential_uid(Some(status)).and_then(|uid| state.get(Kind::Credential, uid));
-        let credential = made_by.map(state_of).unwrap_or_default();
         if !credential.team.is_empty() {
             let chosen = user.teams.iter().find(|team| team.object.name() == &*credential.team);
             collected.policies.push(users::of_own(&self.policy_cache, chosen));
@@ -428,25 +428,6 @@ fn credential_uid(status: Option<&core::session::Status>) -> Option<&str> {
 pub fn key_of(status: &session::Status) -> Option<&str> {
     let info = status.initial_authentication.as_ref()?.info.as_ref()?;
     credential_uid(Some(status)).filter(|_| credential_type(info) == Some(credential::spec::Type::ApiKey))
-}
-
-/// What a Credential says about the Sessions that it made.
-fn state_of(stored: &Arc<Stored>) -> CredentialState {
-    let Object::Credential(credential) = &stored.object else { return CredentialState::default() };
-    let spec: credential::Spec = credential.spec.clone().unwrap_or_default();
-    let counted = credential.status.as_ref().and_then(|status| Uuid::try_parse(&status.counted_session_uid).ok());
-    CredentialState {
-        is_key: spec.r#type() == credential::spec::Type::ApiKey,
-        is_off: spec.is_disabled || credential.status.as_ref().is_some_and(|status| status.is_locked),
-        expires_unix: spec.expires_at.map(|at| at.seconds),
-        counted_session: counted.map(|uid| uid.as_u128()),
-        payer: spec.payer.into(),
-        ledger_uid: octelium_api::budget::ledger_uid(&stored.object).into(),
-        team: spec.team.into(),
-        // A personal key has scopes, which close the control API.
-        is_without_roles: spec.without_roles
-            || credential.status.as_ref().is_some_and(|status| !status.scopes.is_empty()),
-    }
 }
 
 /// The newest token and the earlier ones. Each lasts until it expires, as other programs may hold it.

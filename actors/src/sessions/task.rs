@@ -1,8 +1,6 @@
 //! A task is a Session that another one has started. Its entry is made from its parent's, whenever either changes, so it never
 //! has more than that has now.
 
-mod limits;
-
 use std::sync::Arc;
 
 use octelium_api::{
@@ -19,7 +17,6 @@ use prost_types::Timestamp;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-pub use self::limits::{Limit, exceeded};
 use super::{
     SessionEntry, Standing,
     entry::CredentialState,

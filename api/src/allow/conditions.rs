@@ -15,7 +15,7 @@ use crate::{
 const LIST_MAX: usize = 100;
 
 /// Holds for the callers that are listed.
-pub(super) fn caller_in(allow: &Allow) -> Condition {
+pub fn caller_in(allow: &Allow) -> Condition {
     let users = allow.users.iter().map(|user| user.to_ascii_lowercase());
     let (addresses, names): (Vec<_>, Vec<_>) = users.partition(|user| name::is_address(user));
     let has = |list: &str, wanted: &[String]| match wanted {
@@ -34,29 +34,24 @@ pub(super) fn caller_in(allow: &Allow) -> Condition {
 }
 
 /// CEL reads a string of JSON as the same text.
-pub(super) fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     json!(text).to_string()
 }
 
-pub(super) fn cel(expression: String) -> Condition {
+pub(crate) fn cel(expression: String) -> Condition {
     of_type(Type::Match(expression))
 }
 
 /// True for an empty list.
 pub(super) fn all(of: Vec<Condition>) -> Condition {
-    join(of, true, list_of_all)
+    join(of, true, |of| of_type(Type::All(condition::All { of })))
 }
 
-/// An `all` with exactly these.
-pub(super) fn list_of_all(of: Vec<Condition>) -> Condition {
-    of_type(Type::All(condition::All { of }))
-}
-
-pub(super) fn any(of: Vec<Condition>) -> Condition {
+pub(crate) fn any(of: Vec<Condition>) -> Condition {
     join(of, false, |of| of_type(Type::Any(condition::Any { of })))
 }
 
-pub(super) fn none(of: Vec<Condition>) -> Condition {
+pub(crate) fn none(of: Vec<Condition>) -> Condition {
     of_type(match any(of).r#type {
         Some(Type::MatchAny(holds)) => Type::MatchAny(!holds),
         Some(Type::Match(expression)) => Type::Not(expression),

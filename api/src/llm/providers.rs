@@ -44,7 +44,7 @@ pub fn name(provider: &Provider) -> &str {
 }
 
 /// The models `<name>/*` that the providers of a block add to those that it has.
-pub(crate) fn wildcards(block: &Llm) -> Vec<ModelRoute> {
+fn wildcards(block: &Llm) -> Vec<ModelRoute> {
     let mut added = Vec::<ModelRoute>::new();
     for provider in block.providers.iter().take(PROVIDERS_MAX).filter(|it| entry(it.r#type()).is_some()) {
         let wildcard = format!("{}/*", name(provider));

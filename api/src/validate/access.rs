@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use super::{Report, values};
+use super::{Report, require, values};
 use crate::{
     core::{
         Condition, InlinePolicy,
@@ -15,9 +15,9 @@ use crate::{
     name,
 };
 
-const LIST_MAX: usize = 100;
+pub(super) const LIST_MAX: usize = 100;
 const PRIORITIES: std::ops::RangeInclusive<i32> = -4..=4;
-const POLICY_BYTES_MAX: usize = 100_000;
+pub(super) const POLICY_BYTES_MAX: usize = 100_000;
 const APPROVAL_SECONDS: std::ops::RangeInclusive<u64> = 60..=24 * 60 * 60;
 const CONDITION_DEPTH_MAX: usize = 16;
 pub(super) const EXPRESSION_BYTES_MAX: usize = 10_000;
@@ -87,10 +87,11 @@ pub(super) fn policy(path: &str, spec: &Spec, report: &mut Report) {
             }
         }
     }
+    require::list(&format!("{path}.require"), &spec.require, LIST_MAX.saturating_sub(spec.rules.len()), report);
     values::attrs(&format!("{path}.attrs"), spec.attrs.as_ref(), report);
 }
 
-fn approval(path: &str, block: &rule::Approval, effect: rule::Effect, report: &mut Report) {
+pub(super) fn approval(path: &str, block: &rule::Approval, effect: rule::Effect, report: &mut Report) {
     if effect == rule::Effect::Deny {
         report.add(path, "belongs to an ALLOW rule: nobody can approve what is denied");
     }

@@ -21,7 +21,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
 
 fn check_fields(spec: &Spec, report: &mut Report) {
     let inline = spec.authorization.iter().flat_map(|block| &block.inline_policies).enumerate();
-    for (index, _) in inline.filter(|(_, policy)| allow::is_field(&policy.name)) {
+    for (index, _) in inline.filter(|(_, policy)| crate::long_form::is_field(&policy.name)) {
         report.add(&format!("spec.authorization.inlinePolicies[{index}].name"), name::NOT_PLAIN);
     }
     let fields = allow::fields(spec);
@@ -54,10 +54,6 @@ fn check_fields(spec: &Spec, report: &mut Report) {
                 format!("choosing `{chosen}` would bypass the `allow` of provider `{provider}`; name it in `targets`");
             report.add("spec.dynamicConfig.rules", message);
         }
-    }
-    if !fields.is_empty() && allow::is_too_large(spec) {
-        report
-            .add("spec.config", "the `allow`s of its models need too many rules; list Groups, or use fewer wildcards");
     }
 }
 

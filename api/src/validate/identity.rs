@@ -77,7 +77,12 @@ pub(super) fn credential(spec: &credential::Spec, now: SystemTime, report: &mut 
     if !spec.team.is_empty() {
         report.plain_name("spec.team", &spec.team);
     }
-    for (path, is_set) in [("spec.team", !spec.team.is_empty()), ("spec.withoutRoles", spec.without_roles)] {
+    for (path, is_set) in [
+        ("spec.team", !spec.team.is_empty()),
+        ("spec.withoutRoles", spec.without_roles),
+        ("spec.scope", spec.scope.is_some()),
+        ("spec.grants", !spec.grants.is_empty()),
+    ] {
         if is_set && spec.r#type != credential::spec::Type::ApiKey as i32 {
             report.add(path, "applies only to an API_KEY");
         }
@@ -157,6 +162,9 @@ pub(super) fn authenticator(spec: &authenticator::Spec, report: &mut Report) {
 }
 
 pub(super) fn cluster_config(spec: &cluster_config::Spec, report: &mut Report) {
+    if spec.edition != 0 && crate::edition::Edition::numbered(spec.edition).is_none() {
+        report.add("spec.edition", format!("there is no edition {}; write 1 or 2", spec.edition));
+    }
     if let Some(list) = &spec.authorization {
         access::authorization("spec.authorization", &list.policies, &list.inline_policies, report);
     }

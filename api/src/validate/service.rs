@@ -73,7 +73,11 @@ fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
         if !matches!(mode, Http | Web | Grpc | Mcp | Llm | Unset) {
             report.add("spec.isAnonymous", format!("a Service of mode {} can't be anonymous", mode.as_str_name()));
         }
-        if spec.authorization.is_some() && !enable_anonymous {
+        let is_written = spec.authorization.as_ref().is_some_and(|list| {
+            !list.policies.is_empty()
+                || list.inline_policies.first().is_none_or(|it| !crate::require::is_field(&it.name))
+        });
+        if is_written && !enable_anonymous {
             report.add(
                 "spec.authorization",
                 "an anonymous Service evaluates no Policies; set `enableAnonymous: true` or leave it out",
@@ -83,7 +87,8 @@ fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
         report.add("spec.authorization.enableAnonymous", "needs `isAnonymous: true`");
     }
     if let Some(list) = &spec.authorization {
-        let written = list.inline_policies.iter().take_while(|policy| !crate::allow::is_field(&policy.name)).count();
+        let written =
+            list.inline_policies.iter().take_while(|policy| !crate::long_form::is_field(&policy.name)).count();
         access::authorization("spec.authorization", &list.policies, &list.inline_policies[..written], report);
     }
 }

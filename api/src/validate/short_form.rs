@@ -131,8 +131,8 @@ fn route(spec: &Spec, index: usize, report: &mut Report) {
             || routes::with_upstream(spec).any(|(_, other)| overlaps(&other.path));
         if !is_served {
             report.add(&format!("{at}.upstream"), "missing, and the Service has no `upstream` either");
-        } else if route.allow.is_none() {
-            report.add(&at, "changes nothing; give it `upstream` or `allow`");
+        } else if route.allow.is_none() && route.require.is_empty() {
+            report.add(&at, "changes nothing; give it `upstream`, `allow` or `require`");
         }
     } else if let Some(field) = any_upstream(spec).filter(|_| prefix.is_empty()) {
         report.add(&format!("{at}.upstream"), format!("the route `/` leaves no path for `{field}`; keep one"));

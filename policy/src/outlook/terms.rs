@@ -9,6 +9,7 @@ use crate::{
     condition,
     eval::Interpreter,
     expr::Expr,
+    term::Term,
 };
 
 /// `false` if it needs a key that is missing, as a rule on models does at a Service without any. The evaluator calls that unknown,
@@ -57,6 +58,7 @@ impl<'a> KnownTerms<'a> {
     fn add_node(&mut self, node: &'a ConditionNode) {
         match node {
             ConditionNode::Match(expr) | ConditionNode::Not(expr) => self.add(expr),
+            ConditionNode::Term(term) if let Term::When(expr) = &**term => self.add(expr),
             ConditionNode::All(of) | ConditionNode::Any(of) | ConditionNode::NoneOf(of) => {
                 of.iter().for_each(|node| self.add_node(node));
             }

@@ -34,7 +34,7 @@ pub(super) fn is_explicit(node: &ConditionNode, result: bool) -> bool {
         ConditionNode::Always => !result,
         ConditionNode::Match(expr) => Outcome { value: result, or_missing: !result }.is_explicit(expr),
         ConditionNode::Not(expr) => Outcome { value: !result, or_missing: result }.is_explicit(expr),
-        ConditionNode::Rego(_) => false,
+        ConditionNode::Rego(_) | ConditionNode::Term(_) => false,
         ConditionNode::All(of) => combine(result, of, |node| is_explicit(node, result)),
         ConditionNode::Any(of) => combine(!result, of, |node| is_explicit(node, result)),
         ConditionNode::NoneOf(of) => combine(result, of, |node| is_explicit(node, !result)),
@@ -80,7 +80,7 @@ impl Outcome {
             }
             Expr::Bind(of) => self.is_explicit(&of[1]),
             Expr::Quantify(Quantifier::Exists, of) if self.value && self.is_explicit(&of[1]) => true,
-            _ => needs_exclusive(expr),
+            _ => expr.needs(&is_exclusive),
         }
     }
 
@@ -134,22 +134,5 @@ fn is_exclusive(access: &Access) -> bool {
         Access::Whole(node) => matches!(node, CtxNode::Llm | CtxNode::Mcp | CtxNode::OpenApi),
         Access::Llm(_) | Access::Mcp(_) | Access::OpenApi(_) | Access::Absent => true,
         Access::Ip | Access::Grpc(_) | Access::Attrs(_) => false,
-    }
-}
-
-/// Whether it has no value without such a part.
-fn needs_exclusive(expr: &Expr) -> bool {
-    match expr {
-        Expr::Access(access) => is_exclusive(access),
-        Expr::Select(of, _) | Expr::Not(of) | Expr::Neg(of) | Expr::InStrings(of, _) | Expr::Matches(of, _) => {
-            needs_exclusive(of)
-        }
-        Expr::HasField(has) => needs_exclusive(&has.operand),
-        Expr::Index(of, key) => needs_exclusive(of) || needs_exclusive(key),
-        Expr::Equal(of, _) | Expr::Compare(_, of) | Expr::Arith(_, of) | Expr::In(of) => of.iter().any(needs_exclusive),
-        Expr::Call(_, of) | Expr::List(of) => of.iter().any(needs_exclusive),
-        Expr::Quantify(_, of) => needs_exclusive(&of[0]),
-        Expr::Collect(collect) => needs_exclusive(&collect.range),
-        _ => false,
     }
 }

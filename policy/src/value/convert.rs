@@ -20,14 +20,27 @@ use super::{Map, Value, View, time};
 
 impl Value {
     /// A whole resource, with `apiVersion` and `kind`. A Service also has the fields that its short ones stand for, or the
-    /// short form would evade a rule about `isPublic`, the upstream or `authorization`.
+    /// short form would evade a rule about `isPublic`, the upstream or `authorization`. So does a key for its `grants`.
     pub fn from_object(object: &Object) -> Self {
         if let Object::Service(service @ Service { spec: Some(written), .. }) = object
             && let Cow::Owned(long) = long_form::written_out(written)
         {
-            let Spec { upstream, allow, routes, .. } = written;
-            let spec = Spec { upstream: upstream.clone(), allow: allow.clone(), routes: routes.clone(), ..long };
+            let Spec { upstream, allow, routes, require, .. } = written;
+            let spec = Spec {
+                upstream: upstream.clone(),
+                allow: allow.clone(),
+                routes: routes.clone(),
+                require: require.clone(),
+                ..long
+            };
             return Self::from_message(&Object::from(Service { spec: Some(spec), ..service.clone() }).dynamic());
+        }
+        if let Object::Credential(key) = object
+            && let Some(granting) = key.spec.as_ref().and_then(|spec| octelium_api::scope::grant_policy(&spec.grants))
+        {
+            let mut key = key.clone();
+            key.spec.get_or_insert_default().authorization.get_or_insert_default().inline_policies.push(granting);
+            return Self::from_message(&Object::from(key).dynamic());
         }
         Self::from_message(&object.dynamic())
     }

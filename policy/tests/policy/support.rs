@@ -146,6 +146,8 @@ impl World {
             with_shadows: false,
             team: None,
             needs_explicit_rules: false,
+            service_view: None,
+            caller_policies: None,
             now_unix_nanos: self.now_unix_nanos,
         }
     }

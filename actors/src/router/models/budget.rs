@@ -24,7 +24,7 @@ use octelium_api::{
         },
     },
     name,
-    team::Team,
+    team::{self, Team},
     validate::Violation,
 };
 use octelium_consensus::{State, state::budgets::Series};
@@ -34,7 +34,7 @@ pub use self::{
     index::Index,
     task::{of_task, task_name},
 };
-use super::{TokenLimit, prices, token_limit};
+use super::{Resolved, TokenLimit, prices, token_limit};
 use crate::{
     router::Route,
     sessions::{SessionEntry, principal::paying_team},
@@ -102,11 +102,19 @@ impl CompiledBudget {
         self.has_total && !self.is_shadow
     }
 
-    /// Whether it counts requests for this model at the Service with this full name.
-    pub fn covers(&self, service: &str, model: &str) -> bool {
-        let is_model = |name: &String| name.strip_suffix('*').map_or(name == model, |start| model.starts_with(start));
-        (self.services.is_empty() || self.services.iter().any(|name| name == service))
-            && (self.models.is_empty() || self.models.iter().any(is_model))
+    /// Whether it counts requests to the Service with this full name.
+    fn covers_service(&self, service: &str) -> bool {
+        self.services.is_empty() || self.services.iter().any(|name| name == service)
+    }
+
+    /// Whether it counts all requests for this name, whichever model serves them.
+    pub fn covers_name(&self, asked: &str) -> bool {
+        team::covers(&self.models, asked)
+    }
+
+    /// Whether it lists this model, by any name.
+    pub fn lists(&self, model: &Resolved<'_>) -> bool {
+        self.models.iter().any(|listed| model.is_behind(listed))
     }
 }
 

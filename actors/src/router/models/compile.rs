@@ -24,7 +24,7 @@ use octelium_llm::{Cause, Endpoint, Overrides, Protocol, catalog, model::Site};
 use octelium_policy::{Condition, Expression, Reads};
 
 use super::{
-    Cache, Funding, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices,
+    Allows, Cache, Funding, LlmService, ModelName, ModelRoute, Models, Target, TokenLimit, Unpriced, prices,
     provider::Provider,
     queue::{self, Queue},
     tables::Prices,
@@ -85,6 +85,7 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
             is_exclusive: spec.mode() == Mode::Llm,
             limits,
             prices: Prices::compile(config, state, upstreams),
+            allows: Allows::default(),
         }
     })
 }
@@ -97,13 +98,19 @@ pub struct Compiler<'a> {
     targets: usize,
     /// The `maxConcurrent` of configurations, by name.
     slots: HashMap<&'a str, u32>,
+    /// The providers from which named configurations inherit.
+    parents: HashMap<&'a str, &'a str>,
     /// They keep a Service from being applied, but not from being served.
     pub unpriced: Vec<Unpriced>,
 }
 
 impl<'a> Compiler<'a> {
     pub fn new(service: &'a Service, spec: &'a Spec, upstreams: &'a Upstreams) -> Self {
-        Self { service, spec, upstreams, targets: 0, slots: queue::limits(spec), unpriced: Vec::new() }
+        let providers = service.spec.iter().flat_map(|written| &written.config).flat_map(llm::providers::in_config);
+        let named = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs);
+        let children = named.filter(|config| providers.clone().any(|it| llm::providers::name(it) == config.parent));
+        let parents = children.map(|config| (config.name.as_str(), config.parent.as_str())).collect();
+        Self { service, spec, upstreams, parents, targets: 0, slots: queue::limits(spec), unpriced: Vec::new() }
     }
 
     /// The models of a configuration that has its parent merged in; `None` if the Service serves none.
@@ -286,6 +293,7 @@ impl<'a> Compiler<'a> {
             .then(|| Expression::compile_text(&model.sticky_to, &format!("{path}.stickyTo")));
         Ok(ModelRoute {
             name: model.name.as_str().into(),
+            has_allow: model.allow.is_some(),
             targets: targets.into(),
             choose: model.choose(),
             fallback_on: if model.fallback_on.is_empty() { FALLBACK_DEFAULT.into() } else { causes.collect() },
@@ -310,6 +318,7 @@ impl<'a> Compiler<'a> {
             site: Site::new(billing, host, &api.base),
             described: Default::default(),
             max_concurrent: self.slots.get(&*config.name).copied().unwrap_or_default(),
+            provider: self.parents.get(&*config.name).copied().unwrap_or(&config.name).into(),
             config,
             known,
             account,

@@ -16,7 +16,7 @@ use octelium_api::{
     Kind, Object,
     core::{Budget, Secret, policy, secret},
     meta::Metadata,
-    name,
+    name, require,
     team::Team,
     validate,
 };
@@ -161,6 +161,10 @@ fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpri
         found.extend(CompiledBudget::new(object.name(), spec, 0).amounts.err().unwrap_or_default());
     }
     if let Object::Service(service) = object {
+        for field in service.spec.iter().flat_map(require::fields) {
+            let spec = policy::Spec { require: field.requirements.to_vec(), ..Default::default() };
+            found.extend(policy_errors(Some(&spec), &field.owner, is_for_nobody, warnings));
+        }
         match router::compile::check(service) {
             Ok(targets) => *unpriced = targets,
             Err(violations) => found.extend(violations),

@@ -114,6 +114,7 @@ pub(crate) fn of_object(state: &State, object: &Object) -> Option<(Level, String
         (in_expressions(OPERATION), Level::APPROVALS, "`ctx.request.openapi` in an expression"),
         (in_expressions("status.mark"), Level::TASKS, "`ctx.session.status.marks` in an expression"),
         (in_expressions("status.task"), Level::TASKS, "`ctx.session.status.task` in an expression"),
+        (in_expressions("providerModels"), Level::SCOPES, "`ctx.request.llm.providerModels` in an expression"),
         (in_rules("ctx.api"), Level::TEAMS, "`ctx.api` in a rule"),
         (in_expressions("ctx.teams"), Level::SHORT_FORMS, "`ctx.teams` in an expression"),
         (spec.is_some_and(octelium_api::mcp::has_query), Level::OWNERS, "a query in the URL of an MCP server"),

@@ -65,7 +65,15 @@ fn wanted(session: &Arc<SessionEntry>, number: u32, blocks: &[rule::Approval]) -
     let origin = Arc::new(Origin::BuiltIn("test".to_owned()));
     let rule = |block: &rule::Approval| {
         let (origin, approval) = (origin.clone(), Some(block.clone()));
-        Arc::new(RuleId { origin, name: String::new(), priority: 0, is_shadow: false, is_implicit: false, approval })
+        Arc::new(RuleId {
+            origin,
+            name: String::new(),
+            priority: 0,
+            is_shadow: false,
+            is_implicit: false,
+            is_requirement: false,
+            approval,
+        })
     };
     let mut digest = [0; 32];
     digest[..4].copy_from_slice(&number.to_be_bytes());

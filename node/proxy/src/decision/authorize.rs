@@ -120,12 +120,12 @@ pub(crate) fn enforce(exchange: &mut Exchange, decision: AccessDecision) -> Resu
     if decision.is_allowed { Ok(()) } else { Err(denial(&decision.reason, exchange.caller.as_ref())) }
 }
 
-/// Rules are secret, but a task may know its own limits.
+/// Rules are secret, but a key or task may know its own limits.
 #[cold]
 fn denial(reason: &Reason, caller: Option<&Caller>) -> Rejection {
     let rejection = Rejection::new(Code::Denied, reason.name());
     match (reason, caller) {
-        (Reason::Gate(Gate::Task(limit)), Some(caller)) => {
+        (Reason::Gate(Gate::Limit(limit)), Some(caller)) => {
             rejection.with_detail(Detail::Advice(limit.advice(&caller.session)))
         }
         _ => rejection,

@@ -198,7 +198,7 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
     }
     let caps = limits.iter().filter(|(limit, _)| limit.is_capped && endpoint.has_output());
     for candidate in candidates {
-        let caps = caps.clone().filter(|(limit, _)| limit.counts(candidate.target.funding));
+        let caps = caps.clone().filter(|(limit, _)| candidate.coverage.has(limit));
         let cap = caps.map(|(limit, _)| limit.output_default).min();
         let limits = output_limit.into_iter().chain(candidate.target.output_max).filter(|_| endpoint.has_output());
         let max = limits.chain(candidate.output_max.or(cap)).min();
@@ -213,13 +213,13 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
 fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(), Rejection> {
     let (quote, overrides) = (candidate.quote(prompt), &candidate.target.overrides);
     let (plugin, model) = (&limit.budget.plugin, &quote.prompt.model);
-    if limit.needs_cluster_prices && candidate.lacks_cluster_price {
+    if limit.needs_cluster_prices && candidate.lacks_cluster_price && !candidate.coverage.is_exempt_from(limit) {
         let cause = format!(
             "the budget `{plugin}` counts a lent Secret at the cluster's prices, which lack `{model}`; ask the administrator to set one"
         );
         return Err(Rejection::new(Code::Unpriced, cause));
     }
-    if limit.is_money() && quote.is_free() || !limit.counts(candidate.target.funding) {
+    if limit.is_money() && quote.is_free() || !candidate.coverage.has(limit) {
         return Ok(());
     }
     if limit.budget.is_ceiling {

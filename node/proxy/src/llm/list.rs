@@ -11,11 +11,11 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::{
     access,
-    router::models::{List, ModelRoute, Target},
+    router::models::{List, ModelRoute, Resolved, Target},
 };
 use octelium_http::{Body, Request, Response};
 use octelium_llm::{Endpoint, Protocol, list};
-use octelium_policy::{Budget, Context, Value};
+use octelium_policy::{Context, Value};
 use tokio::time::timeout;
 
 use super::ModelContext;
@@ -62,13 +62,8 @@ pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Re
         let is_asked = recognized.endpoint == Endpoint::ModelsList || name == asked;
         if is_asked && models.find(&name).is_some_and(|found| Arc::ptr_eq(found, model)) {
             let context = Context { model: Some(&Value::string(&name)), ..context };
-            let may_serve = |target: &Arc<Target>| {
-                target
-                    .condition
-                    .as_ref()
-                    .is_none_or(|condition| condition.evaluate(&context, None, &mut Budget::default()) != Ok(false))
-            };
-            if access::could_allow(route, session, &context) && model.targets.iter().any(may_serve) {
+            let may_serve = |model: Resolved<'_>| route.may_serve(&model, session, &context);
+            if access::could_allow(route, session, &context) && models.resolve(&name).any(may_serve) {
                 let entry = entry.cloned().unwrap_or_else(|| list::entry(protocol, &name));
                 entries.insert(name, entry);
             }

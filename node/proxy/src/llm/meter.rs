@@ -225,8 +225,8 @@ impl Meter {
         if let (Some(state), Some(account), Some(last)) = (self.state, &self.account, self.attempts.last())
             && !std::mem::replace(&mut self.is_counted, true)
         {
-            let funding = last.candidate.target.funding;
-            let sums = Charge { usage: Usage::default(), cost: self.cost.and(Some(0)), state, funding }.sums(1);
+            let coverage = last.candidate.coverage.clone();
+            let sums = Charge { usage: Usage::default(), cost: self.cost.and(Some(0)), state, coverage }.sums(1);
             let call = account.proxy.views.usage.begin(account.names(&last.candidate), sums, iter::empty());
             call.settle(sums, iter::empty());
         }
@@ -237,7 +237,7 @@ impl Meter {
         let (Some(_), Some(account), Some(last)) = (self.state, &self.account, self.attempts.last()) else {
             return 0;
         };
-        if !held.limit.counts(last.candidate.target.funding) {
+        if !last.candidate.coverage.has(&held.limit) {
             return 0;
         }
         let assumed = || last.candidate.quote(&account.prompt).most(self.usage.input, self.usage.output);
@@ -279,7 +279,7 @@ impl Meter {
 
 impl Charge {
     fn share(&self, held: &Held) -> u64 {
-        if held.limit.counts(self.funding) { held.share(&self.usage, self.cost.unwrap_or_default()) } else { 0 }
+        if self.coverage.has(&held.limit) { held.share(&self.usage, self.cost.unwrap_or_default()) } else { 0 }
     }
 
     fn owed<'a>(&self, budgets: &'a [Held]) -> impl Iterator<Item = (&'a Hold, u64)> {

@@ -1,17 +1,19 @@
 //! Decides which targets a request may go to, in which order, and which budgets it passes.
 
+mod budgets;
+
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     rc::Rc,
     sync::Arc,
 };
 
-use octelium_actors::router::{
-    Route,
-    models::{
-        Cache, Funding, ModelName, ModelRoute, Target, TokenLimit,
-        budget::{CompiledBudget, Spender},
+use octelium_actors::{
+    router::{
+        Route,
+        models::{Cache, Funding, ModelName, ModelRoute, Resolved, Target, TokenLimit, budget::Spender},
     },
+    sessions::SessionEntry,
 };
 use octelium_api::{
     core::service::spec::config::llm::{Unsupported, model_route::Choose},
@@ -22,6 +24,8 @@ use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
+pub(super) use self::budgets::Coverage;
+use self::budgets::{Spending, limits_of};
 use super::{
     ModelContext,
     queue::{self, Place},
@@ -85,6 +89,7 @@ pub(crate) struct Candidate {
     pub way: Way,
     /// Whether it has failed recently, and so comes after the others.
     pub is_cooling: bool,
+    pub coverage: Coverage,
 }
 
 impl Candidate {
@@ -129,6 +134,7 @@ impl Candidate {
             is_output_limited,
             way,
             is_cooling: false,
+            coverage: Coverage::new(target.funding),
         })
     }
 
@@ -146,7 +152,7 @@ impl Candidate {
 
 impl Plan {
     pub fn new(cx: ModelContext<'_>, exchange: &Exchange, admitted: &Admitted) -> Result<Self, Rejection> {
-        let ModelContext { proxy, route, routes, call, models, recognized } = cx;
+        let ModelContext { proxy, route, call, models, recognized, .. } = cx;
         let prompt = admitted.prompt.clone();
         let chosen = super::amend::model(&exchange.request);
         let name = chosen.unwrap_or(&prompt.model);
@@ -160,15 +166,20 @@ impl Plan {
             RequestView { context: &context, caller: session.map(plugins::caller), budget: Budget::default() };
 
         let unix_nanos = proxy.views.clock.unix_nanos(started);
-        let (spender, may_be_lent) = (Spender::of(session, route, &prompt.model), model.has_lent_target());
-        let (mut payer, mut budgets) = routes.budgets.select_for(spender, route, &prompt.model, may_be_lent);
-        if chosen.is_some() {
-            // Neither name is a way around the Budgets of the other.
-            let (other_payer, mut others) = routes.budgets.select_for(spender, route, name, may_be_lent);
-            others.retain(|other| !budgets.iter().any(|own| std::ptr::eq(*own, *other)));
-            payer = if others.is_empty() { payer } else { other_payer };
-            budgets.append(&mut others);
-        }
+        // A plugin overrules `llm.model`.
+        let is_final = chosen.is_some() && models.has_own_upstream;
+        let mut candidates = candidates(cx, session, (model, name, is_final), &prompt, &mut view)?;
+
+        let spender = Spender::of(session, route, &prompt.model);
+        let spending = Spending {
+            cx,
+            spender,
+            asked: &prompt.model,
+            chosen: chosen.map(|name| &**name),
+            entry: model,
+            unix_nanos,
+        };
+        let (payer, budgets) = spending.select(&mut candidates);
         let (mut limits, shadow_limits) = match recognized.endpoint.is_metered() {
             true => limits_of(&budgets, spender, call.end_user(), unix_nanos)?,
             false => (Limits::new(), Limits::new()),
@@ -176,9 +187,7 @@ impl Plan {
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }
-        // A plugin overrules `llm.model`.
-        let is_final = chosen.is_some() && models.has_own_upstream;
-        let mut candidates = candidates(route, (model, name, is_final), recognized, &prompt, &mut view)?;
+
         if candidates.len() > 1 {
             let sticky = model.sticky_to.as_ref().and_then(|expression| text(expression, &mut view).ok());
             candidates.sort_by_key(|candidate| candidate.target.is_standby);
@@ -210,12 +219,12 @@ impl Plan {
             (cache.clone(), cache.scope.as_ref().map_or(Some(String::new()), |key| key.of(&cache.name, &mut view).ok()))
         });
         Ok(Self {
-            prompt,
             model: model.clone(),
             candidates,
             limits,
             shadow_limits,
             payer: spender.team.map_or_else(|| payer.into(), |team| [TEAM_PAYER, team.name].concat().into()),
+            prompt,
             place,
             unix_nanos,
             caller_id,
@@ -224,34 +233,6 @@ impl Plan {
             accounts: None,
         })
     }
-}
-
-/// The real limits and the shadows that a caller has from its tasks and from these Budgets.
-fn limits_of(
-    budgets: &[&CompiledBudget],
-    spender: Spender<'_>,
-    end_user: &str,
-    unix_nanos: i64,
-) -> Result<(Limits, Limits), Rejection> {
-    let (mut real, mut shadows) = (Limits::new(), Limits::new());
-    // These come first, or a Budget that is spent too would promise a renewal.
-    for task in spender.session.into_iter().flat_map(|session| session.tasks()).rev() {
-        real.extend(task.limit.as_ref().map(|limit| (limit.clone(), Rc::from(&*task.id))));
-    }
-    for budget in budgets {
-        let limits = if budget.is_shadow { &mut shadows } else { &mut real };
-        match &budget.amounts {
-            Ok(amounts) => {
-                amounts.select(spender, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into())))
-            }
-            Err(_) if budget.is_shadow => {}
-            Err(_) => {
-                let cause = format!("Budget `{}` is invalid on this node, whose log says why", budget.name);
-                return Err(Rejection::new(Code::ConfigInvalid, cause));
-            }
-        }
-    }
-    Ok((real, shadows))
 }
 
 /// Adds a budget if its condition holds.
@@ -290,9 +271,9 @@ fn text(expression: &Expression, view: &mut RequestView<'_>) -> Result<Arc<str>,
 }
 
 fn candidates(
-    route: &Route,
+    ModelContext { route, models, recognized, .. }: ModelContext<'_>,
+    session: Option<&SessionEntry>,
     (model, asked, is_final): (&ModelRoute, &Arc<str>, bool),
-    recognized: &Recognized,
     prompt: &Prompt,
     view: &mut RequestView<'_>,
 ) -> Result<Vec<Candidate>, Rejection> {
@@ -318,6 +299,9 @@ fn candidates(
         };
         // In a path, these would name no model but another route.
         if matches!(&*name, "" | "." | "..") {
+            continue;
+        }
+        if !route.may_use(&Resolved { models, entry: model, target, sent: (*name).into() }, session, view.context) {
             continue;
         }
         match Candidate::new(route, target, name, recognized, prompt) {

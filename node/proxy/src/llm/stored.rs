@@ -17,11 +17,11 @@ use octelium_actors::{
     access,
     router::{
         Route,
-        models::{ModelRoute, Models, Target},
+        models::{ModelRoute, Models, Resolved, Target},
     },
 };
 use octelium_http::Headers;
-use octelium_policy::{Budget, Context, Origin, Policy, Value};
+use octelium_policy::{Context, Origin, Policy, Value};
 use octelium_tokens::owned::OwnerKeys;
 pub(crate) use octelium_tokens::owned::{Home, Opened, is_owned};
 
@@ -108,7 +108,7 @@ pub(super) fn new_home<'a>(
 ) -> Result<Option<&'a Arc<Target>>, Rejection> {
     let mut parameters = url::form_urlencoded::parse(exchange.request.query().unwrap_or_default().as_bytes());
     let asked = parameters.find(|(name, value)| name == "model" && !value.is_empty()).map(|(_, value)| value);
-    let models = match &asked {
+    let entries = match &asked {
         Some(name) => std::slice::from_ref(models.find(name).ok_or_else(|| unknown_model(name))?),
         None => &models.routes,
     };
@@ -117,11 +117,12 @@ pub(super) fn new_home<'a>(
     let may_use = |(model, target): &(&Arc<ModelRoute>, &Arc<Target>), as_written: bool| {
         let name = asked.as_deref().or((as_written || model.prefix().is_none()).then_some(&model.name));
         let name = name.map_or(Value::Null, Value::string);
-        let (context, condition) = (Context { model: Some(&name), ..context }, target.condition.as_ref());
+        let context = Context { model: Some(&name), ..context };
+        let sent = target.model_for(asked.as_deref().unwrap_or(&model.name));
         access::could_allow(route, session, &context)
-            && condition.is_none_or(|condition| condition.evaluate(&context, None, &mut Budget::default()) != Ok(false))
+            && route.may_serve(&Resolved { models, entry: model, target, sent }, session, &context)
     };
-    let all = models.iter().flat_map(|model| model.targets.iter().map(move |target| (model, target)));
+    let all = entries.iter().flat_map(|model| model.targets.iter().map(move |target| (model, target)));
     let mut all: Vec<_> = all.filter(|(_, target)| has_routes(target)).collect();
     // Most compatible servers store nothing.
     let stores =

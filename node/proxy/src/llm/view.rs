@@ -20,7 +20,9 @@ pub(crate) fn member(call: &Call, request: &Request, field: LlmField) -> Result<
         LlmField::Protocol => Value::string(call.protocol.name()),
         LlmField::Route => Value::string(names.0),
         LlmField::Operation => Value::string(names.1),
-        LlmField::Model if call.has_only_input && prompt?.model.is_empty() => return Err(EvalError::Unknown),
+        LlmField::Model | LlmField::ProviderModels if call.has_only_input && prompt?.model.is_empty() => {
+            return Err(EvalError::Unknown);
+        }
         LlmField::Stream | LlmField::MaxOutputTokens | LlmField::MaxCost | LlmField::EndUser if call.has_only_input => {
             return Err(EvalError::Unknown);
         }
@@ -30,6 +32,7 @@ pub(crate) fn member(call: &Call, request: &Request, field: LlmField) -> Result<
             return Err(EvalError::Unknown);
         }
         LlmField::Model => Value::String(prompt?.model.clone()),
+        LlmField::ProviderModels => request.route.as_ref().ok_or(EvalError::Unread)?.provider_models(&prompt?.model),
         LlmField::Stream => Value::Bool(prompt?.is_stream),
         LlmField::EstimatedInputTokens => int(prompt?.estimate),
         LlmField::EstimateQuality => Value::string(estimate_quality(prompt?)),

@@ -36,7 +36,9 @@ impl Index {
         model: &str,
     ) -> (&'a str, Vec<&'a CompiledBudget>) {
         let may_be_lent = route.models().filter_map(|models| models.find(model)).any(|it| it.has_lent_target());
-        self.select_for(Spender::of(session, route, model), route, model, may_be_lent)
+        let covers =
+            |budget: &CompiledBudget| budget.covers_name(model) || route.resolve(model).any(|it| budget.lists(&it));
+        self.select_for(Spender::of(session, route, model), route, &covers, may_be_lent)
     }
 
     /// The Group that pays for a request unless a team does, and the Budgets that count it, the narrowest first.
@@ -44,7 +46,7 @@ impl Index {
         &'a self,
         Spender { session, team }: Spender<'a>,
         route: &Route,
-        model: &str,
+        covers_model: &dyn Fn(&CompiledBudget) -> bool,
         may_be_lent: bool,
     ) -> (&'a str, Vec<&'a CompiledBudget>) {
         if self.by_name.is_empty() {
@@ -55,7 +57,7 @@ impl Index {
         let counts = move |budget: &&CompiledBudget| {
             let is_paid_by_owner = budget.owner().is_none_or(|owner| Some(owner) == team);
             let trusts_prices = !is_at_team || may_be_lent || !budget.needs_cluster_prices;
-            is_paid_by_owner && trusts_prices && budget.covers(service, model)
+            is_paid_by_owner && trusts_prices && budget.covers_service(service) && covers_model(budget)
         };
         let covering =
             |lists: &'a Lists, name: &str| lists.get(name).into_iter().flatten().map(Arc::as_ref).filter(counts);

@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
+use octelium_actors::router::{compile, models::Overlap};
 use octelium_api::{
     Kind, Object,
-    allow::{self, Overlap},
-    core::Service,
     grants::{self, Grant},
     kubernetes, name, suggest,
     team::{self, Team},
@@ -116,14 +115,15 @@ fn is_grantee(object: &Object) -> bool {
 }
 
 fn overlaps(service: &Object) -> Vec<String> {
-    let Object::Service(Service { spec: Some(spec), .. }) = service else { return Vec::new() };
+    let Object::Service(service) = service else { return Vec::new() };
     let warning = |Overlap { path, model }| match model.ends_with('*') {
         true => format!(
             "{path}: `{model}` may reach the same model by another of the provider's names; remove that wildcard, or set `targetsOnly: true` on the provider"
         ),
         false => format!("{path}: it also restricts a target of model `{model}`, unless that gets its own `allow`"),
     };
-    let mut warnings: Vec<_> = allow::overlaps(spec).into_iter().map(warning).collect();
+    let mut warnings: Vec<_> = compile::overlaps(service).into_iter().map(warning).collect();
+    warnings.sort();
     warnings.dedup();
     warnings
 }

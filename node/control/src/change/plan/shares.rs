@@ -104,10 +104,13 @@ impl Plan {
             _ => None,
         });
         let written = if let Object::Service(resource) = service { resource.spec.as_ref() } else { None };
-        let of_allows = written.map(octelium_api::allow::policies).unwrap_or_default();
-        let specs =
-            named.chain(service.inline_policies().iter().chain(&of_allows).filter_map(|policy| policy.spec.as_ref()));
-        specs.filter_map(|spec| Policy::compile(spec, Origin::BuiltIn(String::new()), "spec").ok()).collect()
+        let of_allows = written.map(octelium_api::long_form::policies).unwrap_or_default();
+        let inline = service.inline_policies().iter().chain(&of_allows);
+        let inline = inline.filter_map(|policy| Some((policy.name.clone(), policy.spec.as_ref()?)));
+        let compile = |(name, spec)| {
+            Policy::compile(spec, Origin::Inline { owner: service.reference().into(), name }, "spec").ok()
+        };
+        named.map(|spec| (String::new(), spec)).chain(inline).filter_map(compile).collect()
     }
 }
 

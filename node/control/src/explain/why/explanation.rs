@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use octelium_actors::{
     router::{Access, Choice, EffectiveConfig, Route, Scheme},
-    sessions::{gate, table::key_of, task},
+    sessions::{gate, limits, table::key_of},
 };
 use octelium_api::{
     Kind,
@@ -85,7 +85,7 @@ impl Case {
             gate::closed_for_request(session, route.is_public, &route.reference.name, self.seen.request.grpc())
                 .is_none()
         });
-        let limit = self.with_context(|route, _, context| task::exceeded(route, self.session.as_deref(), context));
+        let limit = self.with_context(|route, _, context| limits::exceeded(route, self.session.as_deref(), context));
         is_open && limit.flatten().is_none() && self.seen.refusal.is_none() && !self.seen.is_preflight
     }
 

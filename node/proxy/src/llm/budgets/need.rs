@@ -46,7 +46,7 @@ impl<'a> Need<'a> {
         // Only what is free needs nothing, and so passes a budget that is spent.
         match (limit.is_money(), is_ceiling) {
             (false, _) => tokens(limit.scope, input, output).max(tokens(limit.scope, 1, self.choices).min(1)),
-            (true, _) if quote.is_free() || !limit.counts(candidate.target.funding) => 0,
+            (true, _) if quote.is_free() || !candidate.coverage.has(limit) => 0,
             (true, false) => quote.media_cost().or_else(|| quote.most(input, output)).unwrap_or(u64::MAX).max(1),
             (true, true) => quote.bound(input, output, self.prompt.options.dearest()).unwrap_or(u64::MAX).max(1),
         }

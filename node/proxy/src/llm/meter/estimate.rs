@@ -1,6 +1,6 @@
 //! What an attempt has used and cost: by its provider's report, or else by what was seen of it and by its silent seconds.
 
-use octelium_actors::router::models::{CachedPrefix, Funding, OUTPUT_DEFAULT, TokenLimit};
+use octelium_actors::router::models::{CachedPrefix, OUTPUT_DEFAULT, TokenLimit};
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
 use octelium_llm::{
     Endpoint, Reading, Usage,
@@ -23,13 +23,12 @@ const TOKENS_AHEAD: u64 = 2 * super::UPDATE_INTERVAL.as_secs() * TOKENS_PER_SECO
 const TOKENS_MAX: u64 = 100_000_000;
 
 /// What usage and all budgets are charged for an attempt.
-#[derive(Clone, Copy)]
 pub(super) struct Charge {
     pub usage: Usage,
     /// In millionths of a dollar; `None` without a price.
     pub cost: Option<u64>,
     pub state: State,
-    pub funding: Funding,
+    pub coverage: crate::llm::plan::Coverage,
 }
 
 /// The time in which a response has shown no output.
@@ -171,13 +170,13 @@ impl Estimator<'_> {
         let options = if is_native { account.prompt.options } else { Options::default() };
         let price_of = |model: &str| candidate.target.price_of_other(model, account.route.llm.as_deref()?);
         let cost = self.quote().cost(&usage, self.reading, options, account.unix, price_of);
-        let funding = candidate.target.funding;
-        if cost.is_some() || !self.limits().any(|limit| limit.is_money() && limit.counts(funding)) {
-            return Charge { usage, cost, state, funding };
+        let coverage = candidate.coverage.clone();
+        if cost.is_some() || !self.limits().any(|limit| limit.is_money() && coverage.has(limit)) {
+            return Charge { usage, cost, state, coverage };
         }
         // A budget has admitted the request because its provider states costs, and this response has none.
         let state = if state == State::Complete { State::Partial } else { state };
-        Charge { usage, cost: self.quote().most(usage.input, usage.output), state, funding }
+        Charge { usage, cost: self.quote().most(usage.input, usage.output), state, coverage }
     }
 
     /// Whether the cost is known without the tokens.

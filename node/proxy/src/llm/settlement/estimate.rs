@@ -112,9 +112,7 @@ impl Estimate {
             shadow::add_plugins(line, route, &models.shadow_limits, &mut shadows, |_, _| {});
         }
         let mut demands = Vec::new();
-        for (limit, key) in
-            plan.limits.iter().chain(&shadows).filter(|(limit, _)| limit.counts(candidate.target.funding))
-        {
+        for (limit, key) in plan.limits.iter().chain(&shadows).filter(|(limit, _)| candidate.coverage.has(limit)) {
             let Some(place) = self.demand(limit, key) else { continue };
             // With a maximum, a default budget reserves the usual output, which many requests together come close to.
             let output_max = candidate.output_max.or(Some(limit.output_default));

@@ -1,0 +1,231 @@
+//! The `allow`s of providers and models. Each guards [providers' models](super::identity), whichever name leads there. A call skips
+//! the targets that its caller may not use, and is denied if none is left.
+
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+use octelium_api::{
+    allow::{self, OfModels},
+    core::service::Spec,
+    validate::Violation,
+};
+use octelium_policy::{Budget, Condition, Context, EvalError, Policy, ServiceView, Value};
+
+use super::{ModelRoute, Models, Resolved, Target, compile::violations, identity::Pattern};
+use crate::{router::Route, sessions::SessionEntry};
+
+/// Those of one Service.
+#[derive(Default)]
+pub struct Allows {
+    all: Vec<Allow>,
+    /// Places in `all`.
+    by_path: HashMap<Box<str>, usize>,
+    /// The teams that the Service's own `allow` lists.
+    pub(crate) teams_of_service: Vec<String>,
+}
+
+struct Allow {
+    path: Box<str>,
+    callers: Condition,
+    teams: Vec<String>,
+    holder: Holder,
+}
+
+enum Holder {
+    Provider(Box<str>),
+    /// With those of its targets that it also guards under other names.
+    Model(Arc<ModelRoute>, Vec<Arc<Target>>),
+}
+
+/// A model that leads to a target of another model, whose `allow` therefore applies to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Overlap {
+    /// The path of that `allow`.
+    pub path: String,
+    /// The name of the model, which may be a wildcard.
+    pub model: String,
+}
+
+impl Allows {
+    /// `models` are those of `spec.config`.
+    pub(in crate::router) fn compile(written: &Spec, models: &Models) -> Result<Self, Vec<Violation>> {
+        // Providers' own wildcards follow the written models.
+        let count = written.config.as_ref().and_then(allow::llm_block).map_or(0, |block| block.models.len());
+        let is_open = |entry: &ModelRoute, target: &Target| {
+            let mut open = models.routes.iter().take(count).filter(|other| !other.has_allow);
+            open.any(|other| {
+                other
+                    .targets
+                    .iter()
+                    .any(|it| it.provider == target.provider && Pattern::of(other, it) == Pattern::of(entry, target))
+            })
+        };
+
+        let mut all = Vec::new();
+        for OfModels { path, allow, name, is_provider } in allow::of_models(written) {
+            let holder = match models.routes.iter().find(|entry| !is_provider && *entry.name == *name) {
+                // A fallback to everybody's model doesn't take that away from everybody.
+                Some(entry) => {
+                    let guarded =
+                        entry.targets.iter().enumerate().filter(|(place, it)| *place == 0 || !is_open(entry, it));
+                    Holder::Model(entry.clone(), guarded.map(|(_, target)| target.clone()).collect())
+                }
+                None => Holder::Provider(name.into()),
+            };
+            let callers = Condition::compile(&allow::caller_in(allow), &path).map_err(violations)?;
+            all.push(Allow { path: path.into(), callers, teams: allow.teams.clone(), holder });
+        }
+
+        let by_path = all.iter().enumerate().map(|(place, allow)| (allow.path.clone(), place)).collect();
+        let teams_of_service = written.allow.as_ref().map(|allow| allow.teams.clone()).unwrap_or_default();
+        Ok(Self { all, by_path, teams_of_service })
+    }
+
+    /// Whether no provider or model has one.
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    fn get(&self, path: &str) -> Option<&Allow> {
+        self.by_path.get(path).map(|place| &self.all[*place])
+    }
+
+    /// Whether each one that guards the model lists the caller.
+    fn admit(&self, model: &Resolved<'_>, context: &Context<'_>) -> Result<bool, EvalError> {
+        for allow in self.all.iter().filter(|allow| allow.guards(model)) {
+            if !allow.callers.evaluate(context, None, &mut Budget::new())? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(in crate::router) fn overlaps(&self, models: &Models) -> Vec<Overlap> {
+        let mut found = Vec::new();
+        for entry in &models.routes {
+            let reaches = |allow: &&Allow| {
+                !allow.is_of(entry) && entry.targets.iter().any(|target| allow.covers(entry, target, |_| true))
+            };
+            found.extend(
+                self.all
+                    .iter()
+                    .filter(reaches)
+                    .map(|it| Overlap { path: it.path.to_string(), model: entry.name.to_string() }),
+            );
+        }
+        found
+    }
+}
+
+impl Allow {
+    fn is_of(&self, entry: &ModelRoute) -> bool {
+        entry.has_allow && matches!(&self.holder, Holder::Model(own, _) if own.name == entry.name)
+    }
+
+    fn is_of_provider(&self, target: &Target) -> bool {
+        matches!(&self.holder, Holder::Provider(name) if *name == target.provider)
+    }
+
+    fn guards(&self, Resolved { entry, target, sent, .. }: &Resolved<'_>) -> bool {
+        let is_matched = |part: Pattern<'_>| matches!(Pattern::of(entry, target).within(Pattern::Name(sent)), Some(Pattern::Name(matched)) if part.has(matched));
+        self.is_of(entry) || self.is_of_provider(target) || self.covers(entry, target, is_matched)
+    }
+
+    /// Whether a model's `allow` extends to the target of another entry. That one's own `allow` replaces it, except for a part of a
+    /// wildcard.
+    fn covers(&self, entry: &ModelRoute, target: &Target, is_in_part: impl Fn(Pattern<'_>) -> bool) -> bool {
+        let Holder::Model(own, guarded) = &self.holder else { return false };
+        let reached = Pattern::of(entry, target);
+        let mut guarded = guarded.iter().filter(|it| it.provider == target.provider).map(|it| Pattern::of(own, it));
+        guarded.any(|it| if it == reached { !entry.has_allow } else { reached.within(it).is_some_and(&is_in_part) })
+    }
+}
+
+impl Route {
+    /// Those of its providers and models, if it has any.
+    #[inline]
+    pub fn model_allows(&self) -> Option<&Allows> {
+        Some(&self.llm.as_ref()?.allows).filter(|allows| !allows.is_empty())
+    }
+
+    /// Whether no `allow` keeps the caller from a provider's model. A key for one team counts only as that team's, since that pays.
+    #[inline]
+    pub fn may_use(&self, model: &Resolved<'_>, session: Option<&SessionEntry>, context: &Context<'_>) -> bool {
+        self.model_allows().is_none_or(|allows| {
+            let own = session.filter(|session| !session.credential.team.is_empty());
+            let own = own
+                .map(|session| Value::list(session.principal.teams().map(|team| Value::string(team.name)).collect()));
+            let teams = own.as_ref().map_or(context.teams, |own| Some(own));
+            allows.admit(model, &Context { teams, ..*context }) == Ok(true)
+        })
+    }
+
+    /// The same, and whether its target's `condition` could hold in a `context` without a prompt.
+    pub fn may_serve(&self, model: &Resolved<'_>, session: Option<&SessionEntry>, context: &Context<'_>) -> bool {
+        let could_hold = |condition: &Condition| condition.evaluate(context, None, &mut Budget::new()) != Ok(false);
+        model.target.condition.as_ref().is_none_or(could_hold) && self.may_use(model, session, context)
+    }
+
+    /// What the decision takes a name for, which doesn't know the configuration: the default's models, or else all others'.
+    pub(crate) fn resolve_for_decision<'a>(&'a self, asked: &'a str) -> impl Iterator<Item = Resolved<'a>> {
+        let count = self.default_entry(asked).map_or(usize::MAX, |entry| entry.targets.len());
+        self.resolve(asked).take(count)
+    }
+
+    fn default_entry(&self, asked: &str) -> Option<&Arc<ModelRoute>> {
+        self.config.as_ref()?.models.as_ref()?.find(asked)
+    }
+
+    /// How well the `allow`s of a model admit a team, as the place of the first target that lists it and then by how many do.
+    /// Less is better. `None` if none does before a target that is everybody's.
+    pub(crate) fn rank_of_team(&self, asked: &str, team: &str) -> Option<(usize, usize)> {
+        let allows = self.model_allows()?;
+        for (place, model) in self.resolve_for_decision(asked).enumerate() {
+            let guards = allows.all.iter().filter(|allow| allow.guards(&model));
+            let listing = guards.clone().filter(|allow| allow.teams.iter().any(|listed| listed == team)).count();
+            match guards.count() {
+                0 => break,
+                all if listing > 0 => return Some((place, all - listing)),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+impl ServiceView for Route {
+    fn policies(&self) -> &[Arc<Policy>] {
+        &self.policies
+    }
+
+    fn opens(&self, field: &str, asked: &str) -> bool {
+        let Some((allows, entry)) = self.model_allows().zip(self.default_entry(asked)) else { return false };
+        let is_guarded = |target: &Arc<Target>| allows.all.iter().any(|allow| allow.is_of_provider(target));
+        allows.get(field).is_some_and(|allow| match entry.has_allow {
+            true => allow.is_of(entry),
+            false => entry.targets.iter().any(|it| allow.is_of_provider(it)) && entry.targets.iter().all(is_guarded),
+        })
+    }
+
+    fn closes(&self, field: &str, asked: &str, context: &Context<'_>) -> Result<bool, EvalError> {
+        // Only a Service that didn't compile lacks it.
+        let Some((allows, allow)) = self.model_allows().and_then(|all| Some((all, all.get(field)?))) else {
+            return Ok(true);
+        };
+        let mut models = self.resolve_for_decision(asked);
+        if !models.next().is_some_and(|first| allow.guards(&first)) {
+            return Ok(false);
+        }
+
+        for other in models.filter(|other| !allow.guards(other)) {
+            if allows.admit(&other, context)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn provider_models(&self, asked: &str) -> Value {
+        Route::provider_models(self, asked)
+    }
+}

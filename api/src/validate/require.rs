@@ -1,0 +1,62 @@
+//! Requirements, wherever they are written. Their expressions are compiled elsewhere.
+
+use prost::Message;
+
+use super::{
+    Report,
+    access::{self, EXPRESSION_BYTES_MAX, LIST_MAX, POLICY_BYTES_MAX},
+};
+use crate::{
+    core::{Requirement, policy::spec::rule::Effect, service::Spec},
+    marks, require,
+};
+
+/// Checks those of a Service as it is written.
+pub(super) fn of_service(spec: &Spec, report: &mut Report) {
+    for field in require::fields(spec) {
+        let path = format!("{}.require", field.owner);
+        list(&path, field.requirements, LIST_MAX, report);
+
+        let needs_session = |it: &Requirement| it.approval.is_some() || !it.mark.is_empty() || !it.marked.is_empty();
+        if let Some(index) = field.requirements.iter().position(needs_session).filter(|_| spec.is_anonymous) {
+            let message = "marks and approvals need a caller who has logged in; remove it, or `spec.isAnonymous`";
+            report.add(&format!("{path}[{index}]"), message);
+        }
+    }
+}
+
+pub(super) fn list(path: &str, requirements: &[Requirement], count_max: usize, report: &mut Report) {
+    let bytes: usize = requirements.iter().map(Message::encoded_len).sum();
+    if bytes > POLICY_BYTES_MAX {
+        return report.add(path, format!("takes {bytes} bytes; at most {POLICY_BYTES_MAX}"));
+    }
+
+    if report.count(path, requirements.len(), count_max) {
+        for (index, requirement) in requirements.iter().enumerate() {
+            check(&format!("{path}[{index}]"), requirement, report);
+        }
+    }
+}
+
+fn check(path: &str, Requirement { when, marked, mark, approval, read_only }: &Requirement, report: &mut Report) {
+    match (read_only, !mark.is_empty() || approval.is_some()) {
+        (false, false) => report.add(path, "requires nothing; give it `mark`, `approval: {}` or `readOnly: true`"),
+        (true, true) => report.add(&format!("{path}.readOnly"), "needs an entry of its own in `require`"),
+        _ => {}
+    }
+
+    if !when.is_empty() {
+        access::expression(&format!("{path}.when"), when, EXPRESSION_BYTES_MAX, report);
+    }
+    if report.count(&format!("{path}.marked"), marked.len(), marks::OF_CLUSTER_MAX) {
+        for (index, mark) in marked.iter().enumerate() {
+            report.owned_name(&format!("{path}.marked[{index}]"), mark);
+        }
+    }
+    if !mark.is_empty() {
+        report.owned_name(&format!("{path}.mark"), mark);
+    }
+    if let Some(block) = approval {
+        access::approval(&format!("{path}.approval"), block, Effect::Allow, report);
+    }
+}

@@ -1,0 +1,4 @@
+# requirements
+kind: Policy
+metadata: {name: reading}
+spec: {require: [{readOnly: true}]}

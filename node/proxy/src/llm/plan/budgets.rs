@@ -1,0 +1,128 @@
+//! Which Budgets count a call. One that lists models counts only the attempts that those models serve.
+
+use std::{cell::Cell, rc::Rc, sync::Arc};
+
+use octelium_actors::router::models::{
+    Funding, ModelRoute, Resolved, TokenLimit,
+    budget::{CompiledBudget, Spender},
+};
+
+use super::{Candidate, Limits};
+use crate::{
+    llm::ModelContext,
+    respond::{Code, Rejection},
+};
+
+/// Which of a call's limits count an attempt at one target.
+#[derive(Clone)]
+pub(crate) struct Coverage {
+    funding: Funding,
+    /// Those that are there for other targets.
+    exempt: Option<Arc<[Arc<TokenLimit>]>>,
+}
+
+impl Coverage {
+    pub fn new(funding: Funding) -> Self {
+        Self { funding, exempt: None }
+    }
+
+    pub fn is_exempt_from(&self, limit: &TokenLimit) -> bool {
+        self.exempt.as_ref().is_some_and(|exempt| exempt.iter().any(|other| std::ptr::eq(&**other, limit)))
+    }
+
+    pub fn has(&self, limit: &TokenLimit) -> bool {
+        limit.counts(self.funding) && !self.is_exempt_from(limit)
+    }
+}
+
+/// A call, as Budgets see it.
+pub(super) struct Spending<'a> {
+    pub cx: ModelContext<'a>,
+    pub spender: Spender<'a>,
+    pub asked: &'a str,
+    /// The name that a plugin has put in its place.
+    pub chosen: Option<&'a str>,
+    pub entry: &'a ModelRoute,
+    pub unix_nanos: i64,
+}
+
+impl<'a> Spending<'a> {
+    /// The Group that pays, and the Budgets of all candidates. Each candidate learns which of them aren't its own.
+    pub fn select(&self, candidates: &mut [Candidate]) -> (&'a str, Vec<&'a CompiledBudget>) {
+        let depends_on_target = Cell::new(false);
+        let (payer, mut all) = self.select_at(&candidates[0], &depends_on_target);
+        if candidates.len() == 1 || !depends_on_target.get() {
+            return (payer, all);
+        }
+
+        let each: Vec<_> = candidates.iter().map(|candidate| self.select_at(candidate, &depends_on_target).1).collect();
+        for own in &each {
+            all.extend(without(own, &all));
+        }
+        for (candidate, own) in candidates.iter_mut().zip(&each) {
+            let mut exempt = Vec::new();
+            for amounts in without(&all, own).into_iter().flat_map(|budget| &budget.amounts) {
+                amounts.select(self.spender, self.cx.call.end_user(), self.unix_nanos, |limit, _| {
+                    exempt.push(limit.clone())
+                });
+            }
+            candidate.coverage.exempt = Some(exempt.into());
+        }
+        (payer, all)
+    }
+
+    fn select_at(&self, candidate: &Candidate, depends_on_target: &Cell<bool>) -> (&'a str, Vec<&'a CompiledBudget>) {
+        let ModelContext { route, routes, models, .. } = self.cx;
+        let lists_target = |budget: &CompiledBudget| {
+            depends_on_target.set(true);
+            budget.lists(&Resolved {
+                models,
+                entry: self.entry,
+                target: &candidate.target,
+                sent: (*candidate.model).into(),
+            })
+        };
+        let select = |name: &str| {
+            let covers = |budget: &CompiledBudget| budget.covers_name(name) || lists_target(budget);
+            routes.budgets.select_for(self.spender, route, &covers, self.entry.has_lent_target())
+        };
+
+        let (payer, budgets) = select(self.asked);
+        let Some((other_payer, others)) = self.chosen.map(select) else { return (payer, budgets) };
+        // Neither name is a way around the Budgets of the other.
+        let others = without(&others, &budgets);
+        (if others.is_empty() { payer } else { other_payer }, [budgets, others].concat())
+    }
+}
+
+fn without<'a>(budgets: &[&'a CompiledBudget], known: &[&CompiledBudget]) -> Vec<&'a CompiledBudget> {
+    budgets.iter().copied().filter(|budget| !known.iter().any(|other| std::ptr::eq(*budget, *other))).collect()
+}
+
+/// The real limits and the shadows that a caller has from its tasks and from these Budgets.
+pub(super) fn limits_of(
+    budgets: &[&CompiledBudget],
+    spender: Spender<'_>,
+    end_user: &str,
+    unix_nanos: i64,
+) -> Result<(Limits, Limits), Rejection> {
+    let (mut real, mut shadows) = (Limits::new(), Limits::new());
+    // These come first, or a Budget that is spent too would promise a renewal.
+    for task in spender.session.into_iter().flat_map(|session| session.tasks()).rev() {
+        real.extend(task.limit.as_ref().map(|limit| (limit.clone(), Rc::from(&*task.id))));
+    }
+    for budget in budgets {
+        let limits = if budget.is_shadow { &mut shadows } else { &mut real };
+        match &budget.amounts {
+            Ok(amounts) => {
+                amounts.select(spender, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into())))
+            }
+            Err(_) if budget.is_shadow => {}
+            Err(_) => {
+                let cause = format!("Budget `{}` is invalid on this node, whose log says why", budget.name);
+                return Err(Rejection::new(Code::ConfigInvalid, cause));
+            }
+        }
+    }
+    Ok((real, shadows))
+}

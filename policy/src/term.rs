@@ -1,0 +1,90 @@
+//! The terms of `allow`s and requirements that CEL can't express.
+
+mod request;
+
+use std::sync::Arc;
+
+use crate::{
+    Budget, Context, Effect, EvalError, LlmField, Policy, Reads, Value,
+    access::{Access, Input},
+    condition,
+    expr::Expr,
+};
+
+/// What those terms need of a compiled Service. A `field` is the path of a provider's or model's `allow`, and a `model` is the name
+/// that a caller asks for.
+pub trait ServiceView {
+    /// Its policies.
+    fn policies(&self) -> &[Arc<Policy>];
+
+    /// Whether the field admits those whom it lists to this model.
+    fn opens(&self, field: &str, model: &str) -> bool;
+
+    /// Whether the caller has no target for this model unless the field lists it.
+    ///
+    /// # Errors
+    /// If the caller is unknown.
+    fn closes(&self, field: &str, model: &str, ctx: &Context<'_>) -> Result<bool, EvalError>;
+
+    /// `ctx.request.llm.providerModels`.
+    fn provider_models(&self, model: &str) -> Value;
+}
+
+#[derive(Debug)]
+pub(crate) enum Term {
+    /// See [`ServiceView::opens`].
+    OpensModel(Box<str>),
+    /// See [`ServiceView::closes`].
+    ClosesModel(Box<str>),
+    /// A [grant](Policy::into_grant) of the caller or the Service allows the request.
+    Granted,
+    /// The request may change something.
+    Writes,
+    /// The request isn't to the control API.
+    OutsideApi,
+    /// A requirement's `when`, which holds if it can't be evaluated.
+    When(Arc<Expr>),
+}
+
+impl Term {
+    /// Those of an expression come from its compiler.
+    pub(crate) fn reads(&self) -> Reads {
+        let request = Reads { request: true, ..Reads::default() };
+        match self {
+            Self::OpensModel(_) => request,
+            Self::ClosesModel(_) | Self::Granted => Reads { user: true, groups: true, ..request },
+            Self::Writes => Reads { headers: true, query: true, annotations: true, ..request },
+            Self::OutsideApi | Self::When(_) => Reads::default(),
+        }
+    }
+
+    #[inline(never)]
+    pub(crate) fn holds<'a>(&'a self, input: Input<'a>, budget: &mut Budget) -> Result<bool, EvalError> {
+        let service = || input.ctx.service_view.ok_or(EvalError::Unknown);
+        match self {
+            Self::OpensModel(field) => model(input, budget)?.map_or(Ok(false), |it| Ok(service()?.opens(field, &it))),
+            Self::ClosesModel(field) => {
+                model(input, budget)?.map_or(Ok(false), |it| service()?.closes(field, &it, input.ctx))
+            }
+            Self::Granted => is_granted(service()?, input, budget),
+            Self::Writes => request::writes(input, budget),
+            Self::OutsideApi => request::is_to_api(input, budget).map(|is_to_api| !is_to_api),
+            Self::When(expr) => request::applies(expr, true, input, budget),
+        }
+    }
+}
+
+fn model(input: Input<'_>, budget: &mut Budget) -> Result<Option<Arc<str>>, EvalError> {
+    match input.read(&Access::Llm(LlmField::Model), budget).map(|model| model.into_value()) {
+        Ok(Value::String(model)) => Ok(Some(model)),
+        Ok(_) | Err(EvalError::Missing) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_granted<'a>(service: &'a dyn ServiceView, input: Input<'a>, budget: &mut Budget) -> Result<bool, EvalError> {
+    let of_caller = input.ctx.caller_policies.ok_or(EvalError::Unknown)?;
+    let grants = of_caller.into_iter().flatten().chain(service.policies()).filter(|policy| policy.is_grant());
+    let allowing = grants.flat_map(|policy| policy.all_rules()).filter(|rule| rule.effect == Effect::Allow);
+    condition::find(allowing, true, budget, |rule, budget| condition::holds(rule.condition.node(), input, budget))
+}
