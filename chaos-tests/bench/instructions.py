@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the instructions that a node runs for one request, under valgrind's callgrind.
 
-    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc token hosts, the default; as in compare/start.py, but HTTP/2 without TLS
+    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc token hosts llm, the default; as in compare/start.py, but HTTP/2 without TLS
 
 The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It leaves out the kernel.
 Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release); a build without
@@ -18,11 +18,12 @@ import tempfile
 import time
 
 sys.dont_write_bytecode = True
-from upstream import BODY, MESSAGE  # noqa: E402
+from upstream import BODY, CHAT, MESSAGE  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 START = os.path.join(HERE, "compare", "start.py")
 WARM, COUNTED = 200, 500
+PROMPT = json.dumps({"model": "fast", "max_tokens": 256, "messages": [{"role": "user", "content": "word " * 200}]})
 
 
 def free():
@@ -51,19 +52,24 @@ def ask(port, tls_port, scenario, directory, count):
         stream = context.wrap_socket(stream, server_hostname="bench.local")
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     extra = ""
-    if scenario == "token":
+    if scenario in ("token", "llm"):
         extra = "Authorization: Bearer " + json.load(open(os.path.join(directory, "tokens.json")))["good"] + "\r\n"
     reader = stream.makefile("rb")
     for number in range(count):
         host = f"h{number % 1000}.bench.local" if scenario == "hosts" else "bench.local"
         path = "/api/b/1024" if scenario == "token" else "/b/1024"
-        stream.sendall(f"GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: instructions\r\nAccept: */*\r\n{extra}\r\n".encode())
+        request = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: instructions\r\nAccept: */*\r\n{extra}\r\n"
+        if scenario == "llm":
+            head = "POST /v1/chat/completions HTTP/1.1\r\nHost: ai.bench.local\r\nContent-Type: application/json\r\n"
+            request = f"{head}Content-Length: {len(PROMPT)}\r\n{extra}\r\n{PROMPT}"
+        stream.sendall(request.encode())
         status, length = reader.readline(), 0
         while (line := reader.readline()) != b"\r\n":
             if line.lower().startswith(b"content-length:"):
                 length = int(line.split(b":")[1])
         body = reader.read(length)
-        assert b" 200 " in status and len(body) == len(BODY), (status, body[:200])
+        expected = CHAT.partition(b"\r\n\r\n")[2] if scenario == "llm" else BODY
+        assert b" 200 " in status and len(body) == len(expected), (status, body[:200])
 
 
 def measure(scenario):
@@ -100,5 +106,5 @@ def measure(scenario):
             node.wait()
 
 
-for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "token", "hosts"]:
+for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "token", "hosts", "llm"]:
     print(f"{name:8} {measure(name):10.0f} instructions for each request", flush=True)
