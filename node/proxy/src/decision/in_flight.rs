@@ -128,7 +128,8 @@ impl Slot {
     }
 }
 
-/// What the rules about this caller at this Service read.
+/// What the rules about this caller at this Service read. Most callers need one member, and only inlining spares them the others.
+#[inline(always)]
 pub(crate) fn reads(session: Option<&Arc<SessionEntry>>, route: &Route) -> Reads {
     session.map_or(route.reads, |session| route.reads | session.reads)
 }

@@ -91,7 +91,9 @@ fn holds_token(value: &[u8], is_token: impl Fn(&str) -> bool) -> bool {
         let texts = bytes.split(|byte| !is_sign(byte)).filter(|text| text.len() == TOKEN_CHARS);
         texts.filter_map(|text| std::str::from_utf8(text).ok()).any(&is_token)
     };
-    if stands_in(value) {
+    // The usual form needs no search.
+    let bearer = value.strip_prefix(b"Bearer ").filter(|text| text.len() == TOKEN_CHARS);
+    if bearer.is_some_and(|text| str::from_utf8(text).is_ok_and(&is_token)) || stands_in(value) {
         return true;
     }
     let encoded = value.split(|byte| byte.is_ascii_whitespace()).filter(|part| part.len() > TOKEN_CHARS);
