@@ -61,7 +61,11 @@ pub(super) fn writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, Eval
         return mcp_writes(input, budget);
     }
     if is_to_api(input, budget)? {
-        let changes = |method: &str| !["Get", "List", "Wait"].iter().any(|verb| method.starts_with(verb));
+        let changes = |method: &str| {
+            // A task has its parent's requirements.
+            let is_about_task = matches!(method, "CreateTask" | "EndTask");
+            !is_about_task && !["Get", "List", "Wait"].iter().any(|verb| method.starts_with(verb))
+        };
         return Ok(is(&Access::Grpc(GrpcField::Package), input, budget, |it| Grpc::ADMINISTRATIVE.contains(&it))?
             && is(&Access::Grpc(GrpcField::Method), input, budget, changes)?);
     }
