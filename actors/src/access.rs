@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use octelium_api::name;
+use octelium_api::{allow, name};
 use octelium_mcp::Method;
 use octelium_openapi::Operation;
 use octelium_policy::{
@@ -136,15 +136,20 @@ fn or_without_model(
     let is_list = matches!(&operation, Some(Value::String(name)) if matches!(&**name, "LIST_MODELS" | "GET_MODEL"));
     let as_sent = context;
     let context = Context { model: Some(&Value::Null), ..*context };
-    let is_about_approval = match &denial.reason {
-        Reason::PolicyMatch { rule, .. } => rule.approval.is_some(),
-        reason => matches!(reason, Reason::Approval { .. }),
-    };
     if matches!(&operation, Some(Value::String(name)) if name.starts_with("MANAGE_"))
-        && !is_about_approval
+        && !denial.reason.is_about_approval()
         && could_allow(route, session, &context)
     {
         let policies: Vec<_> = policies_of(route, session).into_iter().map(AsRef::as_ref).collect();
+        // The Service's `allow` has denied before any rule could ask for approval, and must not lift that.
+        if matches!(&denial.reason, Reason::PolicyMatch { rule, .. } if rule.name == allow::OF_SERVICE) {
+            let others = policies.iter().copied().filter(|policy| policy.origin().inline_name() != allow::OF_SERVICE);
+            let unbounded = AccessDecision::from(octelium_policy::decide(others, as_sent));
+            if unbounded.reason.is_about_approval() {
+                return unbounded;
+            }
+        }
+
         let allowed = AccessDecision { is_allowed: true, reason: Reason::ModelData };
         return octelium_policy::unmet_requirements(&policies, as_sent).map_or(allowed, AccessDecision::from);
     }
@@ -307,6 +312,14 @@ impl From<Decision> for AccessDecision {
 }
 
 impl Reason {
+    /// Whether a rule with `approval` has asked for it, or has failed.
+    fn is_about_approval(&self) -> bool {
+        match self {
+            Self::PolicyMatch { rule, .. } => rule.approval.is_some(),
+            reason => matches!(reason, Self::Approval { .. }),
+        }
+    }
+
     /// As the access log spells it.
     pub fn name(&self) -> &'static str {
         match self {
