@@ -26,8 +26,7 @@ pub(super) fn hint(kind: Option<Kind>, message: &MessageDescriptor, path: &str, 
         return "; each User lists its Groups in `spec.groups`".to_owned();
     }
     if kind == Some(Kind::Credential) && path == "spec" && matches!(key, "model" | "models") {
-        return "; rules in `spec.authorization` limit a key, and `octeliumctl create key --model` writes them"
-            .to_owned();
+        return "; write `scope: {models: [NAME]}`, as `octeliumctl create key --model` does".to_owned();
     }
     if let Some(hint) = short_form::hint(message, key) {
         return hint.to_owned();
