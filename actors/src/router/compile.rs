@@ -63,6 +63,7 @@ pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>>
     let (config, _, mut unpriced) =
         configs(service, &spec, &Upstreams::default(), &mut Vec::new(), &mut named, &mut violations);
     Routing::compile(&spec, (config.as_ref(), &named), &mut violations);
+    allows(service, config.as_deref(), &mut violations);
     cors(&spec, &mut violations);
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);

@@ -20,7 +20,7 @@ mod token_limit;
 
 use std::{
     borrow::Cow,
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -86,6 +86,8 @@ pub struct Models {
     exact: HashMap<Arc<str>, usize>,
     /// Those of the names with a `*`, the longest first.
     wildcards: Box<[usize]>,
+    /// The [`identity::key`] of each one's first target.
+    first_choices: HashSet<String>,
     /// Its budgets.
     pub limits: Box<[Arc<TokenLimit>]>,
     /// Its caches, of which a request uses the first that applies.

@@ -191,7 +191,8 @@ impl Principal {
         let rank = |team: &Team<'_>| {
             let is_owner = route.team() == Some(team.name);
             let is_shared = is_shared(team);
-            let by_model = item.and_then(|model| route.rank_of_team(model, team.name)).filter(|_| !team.is_locked);
+            let by_model =
+                item.and_then(|model| route.rank_of_team(model, &self.user, team.name)).filter(|_| !team.is_locked);
             let by_service =
                 route.llm.as_ref().is_some_and(|llm| llm.allows.teams_of_service.iter().any(|it| it == team.name));
             // A team sets its own prices, so it can't make another one pay by listing it.

@@ -1,18 +1,28 @@
 //! The `allow`s of providers and models. Each guards [providers' models](super::identity), whichever name leads there. A call skips
 //! the targets that its caller may not use, and is denied if none is left.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use octelium_api::{
     allow::{self, OfModels},
-    core::service::Spec,
+    core::service::{Spec, spec},
     validate::Violation,
 };
 use octelium_policy::{Budget, Condition, Context, EvalError, Policy, ServiceView, Value};
 
-use super::{ModelRoute, Models, Resolved, Target, compile::violations, identity::Pattern};
-use crate::{router::Route, sessions::SessionEntry};
+use super::{
+    ModelRoute, Models, Resolved, Target,
+    compile::violations,
+    identity::{Pattern, key},
+};
+use crate::{
+    router::Route,
+    sessions::{SessionEntry, UserEntry},
+};
+
+/// The most pairs of a target and a guarded one at the same provider. Their number grows with the square of a Service's size.
+const PAIRS_MAX: usize = 1 << 20;
 
 /// Those of one Service.
 #[derive(Default)]
@@ -27,7 +37,7 @@ pub struct Allows {
 struct Allow {
     path: Box<str>,
     callers: Condition,
-    teams: Vec<String>,
+    lists: spec::Allow,
     holder: Holder,
 }
 
@@ -51,29 +61,33 @@ impl Allows {
     pub(in crate::router) fn compile(written: &Spec, models: &Models) -> Result<Self, Vec<Violation>> {
         // Providers' own wildcards follow the written models.
         let count = written.config.as_ref().and_then(allow::llm_block).map_or(0, |block| block.models.len());
-        let is_open = |entry: &ModelRoute, target: &Target| {
-            let mut open = models.routes.iter().take(count).filter(|other| !other.has_allow);
-            open.any(|other| {
-                other
-                    .targets
-                    .iter()
-                    .any(|it| it.provider == target.provider && Pattern::of(other, it) == Pattern::of(entry, target))
-            })
-        };
+        let open = LazyCell::new(|| {
+            let entries = models.routes.iter().take(count).filter(|entry| !entry.has_allow);
+            entries.flat_map(|entry| entry.targets.iter().map(|target| key(entry, target))).collect::<HashSet<_>>()
+        });
 
         let mut all = Vec::new();
         for OfModels { path, allow, name, is_provider } in allow::of_models(written) {
             let holder = match models.routes.iter().find(|entry| !is_provider && *entry.name == *name) {
                 // A fallback to everybody's model doesn't take that away from everybody.
                 Some(entry) => {
-                    let guarded =
-                        entry.targets.iter().enumerate().filter(|(place, it)| *place == 0 || !is_open(entry, it));
+                    let guarded = entry
+                        .targets
+                        .iter()
+                        .enumerate()
+                        .filter(|(place, it)| *place == 0 || !open.contains(&key(entry, it)));
                     Holder::Model(entry.clone(), guarded.map(|(_, target)| target.clone()).collect())
                 }
                 None => Holder::Provider(name.into()),
             };
             let callers = Condition::compile(&allow::caller_in(allow), &path).map_err(violations)?;
-            all.push(Allow { path: path.into(), callers, teams: allow.teams.clone(), holder });
+            all.push(Allow { path: path.into(), callers, lists: allow.clone(), holder });
+        }
+
+        if pairs(&all, models) > PAIRS_MAX {
+            let message =
+                "the `allow`s of its models guard too many targets; put them on providers, or split the Service";
+            return Err(vec![Violation { path: "spec.config".to_owned(), message: message.to_owned() }]);
         }
 
         let by_path = all.iter().enumerate().map(|(place, allow)| (allow.path.clone(), place)).collect();
@@ -117,7 +131,23 @@ impl Allows {
     }
 }
 
+fn pairs(allows: &[Allow], models: &Models) -> usize {
+    let mut by_provider = HashMap::<&str, usize>::new();
+    for allow in allows {
+        let Holder::Model(_, guarded) = &allow.holder else { continue };
+        guarded.iter().for_each(|target| *by_provider.entry(&target.provider).or_default() += 1);
+    }
+    models.routes.iter().flat_map(|entry| &entry.targets).filter_map(|target| by_provider.get(&*target.provider)).sum()
+}
+
 impl Allow {
+    /// Whether it lists the User whatever their teams are.
+    fn lists_directly(&self, user: &UserEntry) -> bool {
+        let address = user.resource().and_then(|user| user.spec.as_ref()).map_or("", |spec| &spec.email);
+        self.lists.users.iter().any(|listed| *listed == user.reference.name || listed.eq_ignore_ascii_case(address))
+            || user.group_names().any(|group| self.lists.groups.iter().any(|listed| listed == group))
+    }
+
     fn is_of(&self, entry: &ModelRoute) -> bool {
         entry.has_allow && matches!(&self.holder, Holder::Model(own, _) if own.name == entry.name)
     }
@@ -127,7 +157,10 @@ impl Allow {
     }
 
     fn guards(&self, Resolved { entry, target, sent, .. }: &Resolved<'_>) -> bool {
-        let is_matched = |part: Pattern<'_>| matches!(Pattern::of(entry, target).within(Pattern::Name(sent)), Some(Pattern::Name(matched)) if part.has(matched));
+        let is_matched = |part: Pattern<'_>| {
+            let matched = Pattern::of(entry, target).within(Pattern::Name(sent));
+            matches!(matched, Some(Pattern::Name(matched)) if part.has(matched))
+        };
         self.is_of(entry) || self.is_of_provider(target) || self.covers(entry, target, is_matched)
     }
 
@@ -177,16 +210,17 @@ impl Route {
     }
 
     /// How well the `allow`s of a model admit a team, as the place of the first target that lists it and then by how many do.
-    /// Less is better. `None` if none does before a target that is everybody's.
-    pub(crate) fn rank_of_team(&self, asked: &str, team: &str) -> Option<(usize, usize)> {
+    /// Less is better. `None` if none does before a target for which the User needs no team.
+    pub(crate) fn rank_of_team(&self, asked: &str, user: &UserEntry, team: &str) -> Option<(usize, usize)> {
         let allows = self.model_allows()?;
         for (place, model) in self.resolve_for_decision(asked).enumerate() {
-            let guards = allows.all.iter().filter(|allow| allow.guards(&model));
-            let listing = guards.clone().filter(|allow| allow.teams.iter().any(|listed| listed == team)).count();
-            match guards.count() {
-                0 => break,
-                all if listing > 0 => return Some((place, all - listing)),
-                _ => {}
+            let mut guards = allows.all.iter().filter(|allow| allow.guards(&model));
+            let listing = guards.clone().filter(|allow| allow.lists.teams.iter().any(|listed| listed == team)).count();
+            if listing > 0 {
+                return Some((place, guards.count() - listing));
+            }
+            if guards.all(|allow| allow.lists_directly(user)) {
+                break;
             }
         }
         None

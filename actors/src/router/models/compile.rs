@@ -191,6 +191,7 @@ impl<'a> Compiler<'a> {
             has_own_upstream: block.models.is_empty(),
             exact: exact.collect(),
             wildcards: wildcards.into(),
+            first_choices: routes.iter().filter_map(|it| Some(super::identity::key(it, it.targets.first()?))).collect(),
             reads: reads.fold(queue.reads(), |all, reads| all | reads),
             queue,
             routes: routes.into(),

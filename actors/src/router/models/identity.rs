@@ -70,6 +70,15 @@ impl PartialEq for Pattern<'_> {
     }
 }
 
+/// Equal for targets that ask one provider for the same models.
+pub(super) fn key(entry: &ModelRoute, target: &Target) -> String {
+    let pattern = match Pattern::of(entry, target) {
+        Pattern::Name(name) => name.to_owned(),
+        Pattern::Between(before, after) => [before, "*", after].concat(),
+    };
+    [&target.provider, "/", &pattern.to_ascii_lowercase()].concat()
+}
+
 fn strip_prefix<'t>(text: &'t str, prefix: &str) -> Option<&'t str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)
@@ -119,13 +128,8 @@ impl Models {
 
     /// Whether it is only a fallback of this entry, and the first choice of another.
     fn is_borrowed(&self, entry: &ModelRoute, target: &Arc<Target>) -> bool {
-        let leads = |other: &ModelRoute| {
-            let is_same = |first: &Arc<Target>| {
-                first.provider == target.provider && Pattern::of(other, first) == Pattern::of(entry, target)
-            };
-            other.targets.first().is_some_and(is_same)
-        };
-        !leads(entry) && self.routes.iter().any(|other| leads(other))
+        let is_first = entry.targets.first().is_some_and(|first| Arc::ptr_eq(first, target));
+        !is_first && self.first_choices.contains(&key(entry, target))
     }
 }
 
@@ -172,7 +176,8 @@ impl Resolved<'_> {
         self.models.resolve(listed).next().is_some_and(|other| {
             let is_covered =
                 other.sent.strip_suffix('*').map_or(other.sent == self.sent, |start| self.sent.starts_with(start));
-            is_covered && other.target.provider == self.target.provider && listed.ends_with(&*other.sent)
+            let is_spelled = listed.strip_suffix(&*other.sent).is_some_and(|it| it.is_empty() || it.ends_with('/'));
+            is_covered && is_spelled && other.target.provider == self.target.provider
         })
     }
 }
