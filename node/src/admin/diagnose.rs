@@ -95,7 +95,7 @@ fn cluster(mut cluster: Cluster) -> Value {
 
 fn event(event: &Event) -> Value {
     let (kind, severity) = (event.r#type().as_str_name(), event.severity().as_str_name());
-    let mut shown = json!({ "type": kind, "severity": severity, "subject": event.subject });
+    let mut shown = json!({ "type": kind, "severity": severity, "subject": redact::urls(&event.subject) });
     // The words of other events can quote requests and upstreams.
     if matches!(event.r#type(), Type::NodeLost | Type::NodeUnhealthy) {
         shown["title"] = event.title.as_str().into();

@@ -1,4 +1,6 @@
-//! Takes credentials out of URLs, for what `diagnose` shows.
+//! Takes credentials out of URLs, and email addresses out of texts, for what `diagnose` shows.
+
+use octelium_api::name::is_address;
 
 /// Stands for a text that is left out. It doesn't tell the length.
 pub const OMITTED: &str = "…";
@@ -14,10 +16,14 @@ pub fn origin(url: &str) -> String {
     format!("{scheme}://{host}{}", if is_punctuation { tail } else { OMITTED })
 }
 
-/// A text on one line, with each URL cut to its [`origin`].
+/// A text on one line, with each URL cut to its [`origin`], and without email addresses.
 pub fn urls(text: &str) -> String {
     let words = text.split(|character: char| character == ' ' || character.is_control());
-    words.map(|word| if word.contains("://") { origin(word) } else { word.to_owned() }).collect::<Vec<_>>().join(" ")
+    let shown = |word: &str| {
+        let word = if word.contains("://") { origin(word) } else { word.to_owned() };
+        if is_address(&word) { OMITTED.to_owned() } else { word }
+    };
+    words.map(shown).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -28,5 +34,6 @@ mod tests {
     fn only_the_origin_of_a_url_is_left() {
         let text = "`https://a.test:1`: http://a.test/key?key\nhttp://ann:pass/word@a.test http://a.test/@key";
         assert_eq!(urls(text), "`https://a.test:1`: http://a.test… http://… http://…");
+        assert_eq!(urls("no User has `ann@a.test` yet"), "no User has … yet");
     }
 }

@@ -3,7 +3,7 @@
 //! People put credentials into URLs, headers, rules, scripts, commands, labels and prompts, so every other text is left out.
 
 use anyhow::Result;
-use octelium_api::{Kind, manifest};
+use octelium_api::{Kind, manifest, name::is_address};
 use octelium_consensus::State;
 use prost::Message;
 use prost_reflect::{DynamicMessage, ReflectMessage, Value};
@@ -15,8 +15,10 @@ const KIND_BYTES_MAX: usize = 2 << 20;
 /// These are only counted.
 const PERSONAL: [Kind; 3] = [Kind::Session, Kind::Device, Kind::Authenticator];
 /// The fields that hold names or amounts.
-const SHOWN: &str = "apiVersion baseModel budget config configName fromConfig fromSecret group groups identityProvider kind model \
-                     models name parent payer perEndUser perUser policies service services team total uid user users zone";
+const SHOWN: &str = "apiVersion budget config configName fromConfig fromSecret grants group groups identityProvider kind mark \
+                     marked name parent payer perEndUser perUser policies service services team teams tools total uid user users zone";
+/// Those that name models, which may have an `@`.
+const OF_MODELS: [&str; 3] = ["baseModel", "model", "models"];
 
 /// Adds a file for each kind, with a resource on each line. Returns how many there are of each kind.
 pub fn write(state: &State, archive: &mut Archive, warnings: &mut Vec<String>) -> Result<serde_json::Value> {
@@ -45,7 +47,9 @@ fn strip(message: &mut DynamicMessage, kind: Kind) {
 
 fn strip_value(field: &str, value: &mut Value, kind: Kind) {
     match value {
-        Value::String(_) if SHOWN.split(' ').any(|shown| shown == field) => {}
+        Value::String(_) if OF_MODELS.contains(&field) => {}
+        // An address can stand for a User, and be the name of a provider's group.
+        Value::String(text) if SHOWN.split(' ').any(|shown| shown == field) && !is_address(text) => {}
         // Even the host of a Notifier's webhook can be its credential.
         Value::String(text) if kind == Kind::Service && matches!(field, "url" | "upstream") => {
             *text = redact::origin(text)

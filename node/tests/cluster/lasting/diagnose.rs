@@ -32,6 +32,14 @@ kind: User
 metadata: {name: eve, description: CANARY, labels: {canary: canary}}
 spec: {type: HUMAN, email: canary@example.com, attrs: {canary: {name: CANARY}}}
 ---
+kind: Service
+metadata: {name: wiki}
+spec:
+  upstream: http://127.0.0.1:9
+  allow: {users: [eve, canary-new@example.com]}
+  routes: [{path: /admin, allow: {users: [canary@example.com]}}]
+  require: [{when: "ctx.request.http.path == '/CANARY'", mark: private}]
+---
 kind: Notifier
 metadata: {name: chat}
 spec: {webhook: {url: "MOCK/hooks/CANARY"}}
@@ -97,6 +105,8 @@ async fn a_diagnosis_has_no_secrets_and_needs_no_quorum() {
         ("*/cluster.json", "LEADER", 1),
         ("*/Service.jsonl", "\"fromSecret\":\"planted\"", 1),
         ("*/Service.jsonl", &origin, 1),
+        ("*/Service.jsonl", r#""users":["eve","…"]"#, 1),
+        ("*/Service.jsonl", r#""mark":"private""#, 1),
     ] {
         let found = unpacked(&archive, files);
         assert_eq!(found.matches(text).count(), count, "{text}: {found}");
