@@ -1,9 +1,9 @@
 //! Meanings that can't change under a running cluster. Each method is a row of the table in `docs/src/editions.md`, and no other
 //! code compares editions.
 
-use std::fmt;
+use std::{fmt, str::FromStr};
 
-use crate::core::cluster_config;
+use crate::{Object, core::cluster_config};
 
 /// The built-in Policy that [admits nobody](Edition::read_only_admits_nobody) in edition 2.
 pub const HTTP_READ_ONLY: &str = "http-read-only";
@@ -30,6 +30,16 @@ impl Edition {
     /// That of a cluster with these settings.
     pub fn of(settings: Option<&cluster_config::Spec>) -> Self {
         settings.and_then(|settings| Self::numbered(settings.edition)).unwrap_or_default()
+    }
+
+    /// That of a cluster with this ClusterConfig. `None` for another kind.
+    pub fn of_config(object: &Object) -> Option<Self> {
+        if let Object::ClusterConfig(config) = object { Some(Self::of(config.spec.as_ref())) } else { None }
+    }
+
+    /// Whether a cluster that goes from `earlier` to this one gets newer meanings.
+    pub fn follows(self, earlier: Self) -> bool {
+        self > earlier
     }
 
     /// As it is written.
@@ -80,6 +90,24 @@ impl Edition {
     /// A new rule in which a missing value could grant access is refused.
     pub fn refuses_unguarded_rules(self) -> bool {
         self >= Self::Two
+    }
+}
+
+/// The number in a ClusterConfig, which is 0 if it is omitted. `None` for another kind.
+pub fn field_mut(object: &mut Object) -> Option<&mut u32> {
+    if let Object::ClusterConfig(config) = object { Some(&mut config.spec.as_mut()?.edition) } else { None }
+}
+
+/// A text that names no edition.
+#[derive(Debug, thiserror::Error)]
+#[error("there is no edition `{0}`; choose 1 or 2")]
+pub struct UnknownEdition(String);
+
+impl FromStr for Edition {
+    type Err = UnknownEdition;
+
+    fn from_str(text: &str) -> Result<Self, UnknownEdition> {
+        text.parse().ok().and_then(Self::numbered).ok_or_else(|| UnknownEdition(text.to_owned()))
     }
 }
 

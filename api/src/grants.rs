@@ -3,8 +3,8 @@
 
 use crate::{
     Kind, Object, allow,
-    core::{Budget, Namespace, Service, namespace::spec::team::Members},
-    kubernetes, name,
+    core::{Budget, Credential, Namespace, Service, namespace::spec::team::Members},
+    kubernetes, name, scope,
     team::{self, Team},
 };
 
@@ -23,7 +23,7 @@ pub struct Grant {
     pub grantee: Grantee,
 }
 
-/// The grants of a Namespace, Budget or Service.
+/// The grants of a Namespace, Budget, Service or key.
 pub fn of(object: &Object) -> Vec<Grant> {
     let mut all = Vec::new();
     let mut add = |list: &str, kind, name| all.push(Grant { list: list.to_owned(), grantee: (kind, name) });
@@ -46,6 +46,11 @@ pub fn of(object: &Object) -> Vec<Grant> {
             for (list, kind, names) in allow::lists(field) {
                 names.iter().for_each(|name| add(&format!("{path}.{list}"), kind, name.to_ascii_lowercase()));
             }
+        }
+    }
+    if let Object::Credential(Credential { spec: Some(spec), .. }) = object {
+        for service in &scope::as_data(spec).grants {
+            add(scope::GRANTS, Kind::Service, name::canonical_service(service));
         }
     }
     all
@@ -75,6 +80,10 @@ pub fn remove(object: &mut Object, (kind, name): &Grantee) {
                 };
                 list.retain(|listed| !listed.eq_ignore_ascii_case(name));
             }
+        }
+        (Object::Credential(Credential { spec: Some(spec), .. }), Kind::Service) => {
+            *spec = scope::as_data(spec).into_owned();
+            spec.grants.retain(|service| name::canonical_service(service) != *name);
         }
         _ => {}
     }

@@ -53,6 +53,9 @@ impl Level {
     pub const CURRENT: Self = Self::SCOPES;
 }
 
+/// The gRPC metadata with the level of `octeliumctl`, which tells what fields it knows. Releases up to 0.5.0 don't send it.
+pub const OF_CLIENT: &str = "client-level";
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

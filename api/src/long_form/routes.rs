@@ -27,7 +27,7 @@ pub(crate) const ROUTES_MAX: usize = 64;
 const NO_ROUTE: &str = "no-route";
 
 /// A route's path without its last slash. That of `/` is empty.
-pub(crate) fn prefix(path: &str) -> &str {
+pub fn prefix(path: &str) -> &str {
     path.trim_end_matches('/')
 }
 

@@ -19,7 +19,7 @@ pub fn url(text: &str) -> Cow<'_, str> {
 }
 
 /// A URL up to its port, and its path.
-pub(crate) fn split(url: &str) -> (&str, &str) {
+pub fn split(url: &str) -> (&str, &str) {
     let host = url.find("://").map_or(0, |at| at + "://".len());
     url.split_at(url[host..].find('/').map_or(url.len(), |at| host + at))
 }

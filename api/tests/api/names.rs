@@ -56,6 +56,7 @@ fn every_grant_can_be_ended() {
     assert_eq!(with(OnDelete::Cascade), ["Credential.Spec.team"], "a new one needs code in the planner");
     let revoked = [
         "Budget.Spec.Exception.user",
+        "Credential.Spec.grants",
         "Namespace.Spec.Team.Members.users",
         "Namespace.Spec.Team.SharedService.name",
         "Service.Spec.Allow.groups",
@@ -70,7 +71,13 @@ fn every_grant_can_be_ended() {
     let parts = json!([{ "allow": allow }]);
     let http = json!({ "llm": { "providers": parts, "models": parts }, "mcp": { "servers": parts } });
     let service = json!({ "allow": allow, "routes": parts, "config": { "http": http } });
-    for (kind, spec) in [(Kind::Namespace, json!({ "team": team })), (Kind::Budget, budget), (Kind::Service, service)] {
+    let key = json!({ "grants": ["ai", "shop.red"] });
+    for (kind, spec) in [
+        (Kind::Namespace, json!({ "team": team })),
+        (Kind::Credential, key),
+        (Kind::Budget, budget),
+        (Kind::Service, service),
+    ] {
         let mut object = manifest::from_json(kind, &json!({ "metadata": { "name": "red" }, "spec": spec })).unwrap();
         grants::of(&object).iter().for_each(|grant| grants::remove(&mut object, &grant.grantee));
         assert_eq!(validate::names(&object, |_| true), []);
