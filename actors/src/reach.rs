@@ -3,7 +3,13 @@
 //! A policy is sifted once for each Service and once for each caller. Most pairs have no ALLOW rule that both leave open, and cost
 //! a few bit operations.
 
-use std::{cell::OnceCell, rc::Rc, sync::Arc, time::Instant};
+use std::{
+    cell::{OnceCell, RefCell},
+    hash::{DefaultHasher, Hash, Hasher},
+    rc::Rc,
+    sync::Arc,
+    time::Instant,
+};
 
 use hashbrown::HashMap;
 use octelium_api::{core::service::spec::Mode, name::API_SERVICE};
@@ -11,7 +17,7 @@ use octelium_policy::{Context, Effect, Grpc, Outlook, OwnedRequest, Policy, Sift
 
 use crate::{
     context_of,
-    router::{Access, Route},
+    router::{Access, Route, models::Resolved},
     sessions::UserEntry,
     subject::{Resource, ResourceList},
 };
@@ -29,8 +35,10 @@ pub struct Late;
 /// The Services of a review, and what is known of policies at them.
 pub struct Reach {
     targets: Vec<Target>,
-    /// How many distinct policies they have.
-    policy_count: usize,
+    /// For each of their distinct policies, the rules that may match at any of them.
+    open_rules: Vec<u128>,
+    /// Those of the last caller.
+    subjects: Rc<RefCell<Option<Rc<Subjects>>>>,
     /// Callers' policies by their address, which the entry keeps from being reused, sifted for each target.
     of_callers: HashMap<usize, (Arc<Policy>, Rc<[Sifted]>)>,
     /// The numbers that [`Outlook::identity`]s were given.
@@ -52,14 +60,28 @@ struct Target {
 
 /// A User, or somebody without one, as rules see them.
 pub struct Caller {
-    /// Converted anew, since a view would keep the values of all Users.
-    subjects: Option<(Resource, ResourceList)>,
+    subjects: Option<Rc<Subjects>>,
     teams: Option<Value>,
     /// What is [unknown](Unknown::new) about them.
-    part: Option<&'static str>,
+    pub part: Option<&'static str>,
     unknown_service: Unknown,
     /// The Services' policies by their numbers.
     sifted: Vec<OnceCell<Sifted>>,
+}
+
+/// Converted anew, since a view would keep the values of all Users.
+struct Subjects {
+    user: Rc<Resource>,
+    groups: ResourceList,
+}
+
+/// The model that requests ask for.
+#[derive(Clone, Copy)]
+pub struct Model<'a> {
+    /// Empty for requests that name none.
+    pub name: &'a str,
+    /// Whether written rules know it too, and not only `allow`s. They can't if it stands for many names.
+    pub is_exact: bool,
 }
 
 /// The one effect with which a policy's rules count, if not both do.
@@ -74,6 +96,10 @@ pub struct Query<'a> {
     pub policies: &'a [Arc<Policy>],
     /// Those of a key or the like. If there are any, only Services at which they may allow something are found.
     pub added: &'a [Arc<Policy>],
+    /// Also finds the Services at which `added` allows nothing.
+    pub is_whole: bool,
+    /// `None` if it is unknown.
+    pub model: Option<Model<'a>>,
     /// Leaves rules out.
     pub limit: Option<Limit<'a>>,
     /// See [`crate::access::is_root`].
@@ -83,7 +109,7 @@ pub struct Query<'a> {
 }
 
 /// A Service at which rules may allow a request.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Reached {
     /// Its place among the routes.
     pub target: usize,
@@ -91,6 +117,10 @@ pub struct Reached {
     pub outlook: usize,
     /// See [`Outlook::digest`].
     pub digest: u64,
+    /// At a Service with models: equal for outlooks whose policies have the same content, whoever owns them.
+    pub content: u64,
+    /// The number that the reviewer has given to what it has found for each model.
+    pub models: Option<usize>,
 }
 
 impl Reach {
@@ -107,19 +137,42 @@ impl Reach {
             }
             targets.push(target);
         }
-        Ok(Self { targets, policy_count: numbers.len(), of_callers: HashMap::new(), numbers: HashMap::new(), deadline })
+
+        let mut open_rules = vec![0; numbers.len()];
+        for (number, sifted) in targets.iter().flat_map(|target| &target.policies) {
+            open_rules[*number] |= sifted.open_rules();
+        }
+        let subjects = Rc::default();
+        Ok(Self { targets, open_rules, subjects, of_callers: HashMap::new(), numbers: HashMap::new(), deadline })
+    }
+
+    /// A User whom both are asked about in turn is then converted once.
+    pub fn share_callers(&mut self, other: &Self) {
+        self.subjects = other.subjects.clone();
+    }
+
+    fn subjects_of(&self, entry: &UserEntry) -> Rc<Subjects> {
+        let mut last = self.subjects.borrow_mut();
+        let groups = entry.groups.stored();
+        let user = match last.as_ref().filter(|last| Arc::ptr_eq(last.user.stored(), entry.user.stored())) {
+            Some(last) if last.groups.stored().iter().map(Arc::as_ptr).eq(groups.iter().map(Arc::as_ptr)) => {
+                return last.clone();
+            }
+            Some(last) => last.user.clone(),
+            None => Rc::new(Resource::new(entry.user.stored().clone())),
+        };
+        last.insert(Rc::new(Subjects { user, groups: ResourceList::new(groups.to_vec()) })).clone()
     }
 
     /// `part` is what is [unknown](Unknown::new) about the User.
     pub fn caller(&self, user: Option<&UserEntry>, part: Option<&'static str>) -> Caller {
         let parts = ["request", "service", "time", "upstream"].into_iter().chain(OF_SESSION).chain(OF_API);
         Caller {
-            subjects: user
-                .map(|it| (Resource::new(it.user.stored().clone()), ResourceList::new(it.groups.stored().to_vec()))),
+            subjects: user.map(|user| self.subjects_of(user)),
             teams: user.map(|user| user.team_names.clone()),
             part,
             unknown_service: Unknown::new(parts.chain(part).collect()),
-            sifted: vec![OnceCell::new(); self.policy_count],
+            sifted: vec![OnceCell::new(); self.open_rules.len()],
         }
     }
 
@@ -141,20 +194,25 @@ impl Reach {
         let own = self.sift_all(caller, query.policies)?;
         let (mut found, mut identity) = (Vec::new(), Vec::new());
         let (mut policies, mut sifted) = (Vec::<&Policy>::new(), Vec::<Sifted>::new());
+        let model = query.model.map(|it| if it.name.is_empty() { Value::Null } else { Value::string(it.name) });
+        let is_exact = query.model.is_some_and(|model| model.is_exact);
         for &at in query.targets {
-            if !query.added.is_empty() && !added.iter().any(|policy| policy.at(at).may_allow()) {
+            if !query.is_whole && !query.added.is_empty() && !added.iter().any(|policy| policy.at(at).may_allow()) {
                 continue;
             }
             let target = &self.targets[at];
             let of_service =
                 target.route.policies.iter().zip(&target.policies).filter(|(_, (_, here))| !here.is_empty());
             let of_service = of_service.map(|(policy, (number, here))| {
-                (&**policy, *here & *caller.sifted[*number].get_or_init(|| caller.sift(policy)))
+                (
+                    &**policy,
+                    *here & *caller.sifted[*number].get_or_init(|| caller.sift(policy, self.open_rules[*number])),
+                )
             });
             policies.clear();
             sifted.clear();
             for (policy, open) in of_service.chain(own.iter().chain(&added).map(|it| (it.policy, it.at(at)))) {
-                if !open.is_empty() && !policies.iter().any(|known| std::ptr::eq(*known, policy)) {
+                if !open.is_empty() && !policies.iter().any(|known| is_same_policy(known, policy)) {
                     policies.push(policy);
                     sifted.push(query.limit.and_then(|limit| limit(policy)).map_or(open, |effect| open.only(effect)));
                 }
@@ -163,8 +221,9 @@ impl Reach {
             if !sifted.iter().any(|open| open.may_allow()) {
                 continue;
             }
-            let unknown = caller.part.map(|part| target.unknown_with(part));
+            let unknown = (caller.part.is_some() || is_exact).then(|| target.unknown_with(caller.part, is_exact));
             let mut context = caller.within(target.context(unknown.as_ref().unwrap_or(&target.unknown)));
+            context.model = model.as_ref();
             context.caller_policies = Some([query.added, query.policies]);
             context.needs_explicit_rules &= !query.is_root;
             let outlook = target.outlook(&policies, &sifted, context, caller.part);
@@ -172,13 +231,38 @@ impl Reach {
                 continue;
             }
             identity.clear();
+            // Words for the same rules differ by what is known.
+            identity.push((caller.part.map_or(0, |part| part.as_ptr().addr()), Some(model.is_some())));
             identity.extend(outlook.identity());
             let known = self.numbers.get(&identity).copied();
             let numbered = known.unwrap_or_else(|| *self.numbers.entry(identity.clone()).or_insert(number(&outlook)));
             let digest = if query.with_digests { outlook.digest(&context) } else { 0 };
-            found.push(Reached { target: at, outlook: numbered, digest });
+            let content = if target.route.llm.is_some() { content(&outlook) } else { 0 };
+            found.push(Reached { target: at, outlook: numbered, digest, content, models: None });
         }
         Ok(found)
+    }
+
+    /// As [`Route::may_use`]. `team` is the one that a key is for, or empty.
+    pub fn may_use(&self, caller: &Caller, team: &str, target: usize, model: &Resolved<'_>) -> bool {
+        let target = &self.targets[target];
+        let context = caller.within(target.context(&target.unknown));
+        let own = (!team.is_empty()).then(|| Value::list(vec![Value::string(team)]));
+        let teams = own.as_ref().map_or(context.teams, |own| Some(own));
+        target.route.may_use(model, None, &Context { teams, ..context })
+    }
+
+    /// What may match of a caller's policy at each target.
+    ///
+    /// # Errors
+    /// After the deadline.
+    pub fn sift_for_targets(&mut self, policy: &Arc<Policy>) -> Result<Rc<[Sifted]>, Late> {
+        let address = Arc::as_ptr(policy).addr();
+        if !self.of_callers.contains_key(&address) {
+            let sifted = self.targets.iter().map(|target| target.sift(policy, self.deadline));
+            self.of_callers.insert(address, (policy.clone(), sifted.collect::<Result<_, _>>()?));
+        }
+        Ok(self.of_callers[&address].1.clone())
     }
 
     /// Whether a DENY rule matches all requests of the caller at a target.
@@ -187,7 +271,7 @@ impl Reach {
         let unknown = Unknown::new(target.parts.iter().copied().chain(caller.part).collect());
         let context = Context { caller_policies: Some([&[], policies]), ..caller.within(target.context(&unknown)) };
         let policies: Vec<&Policy> = target.route.policies.iter().chain(policies).map(AsRef::as_ref).collect();
-        let sifted: Vec<_> = policies.iter().map(|policy| caller.sift(policy)).collect();
+        let sifted: Vec<_> = policies.iter().map(|policy| caller.sift(policy, u128::MAX)).collect();
         let outlook = target.outlook(&policies, &sifted, context, caller.part);
         outlook.effect == Some(Effect::Deny) && outlook.steps.iter().any(|step| step.is_deciding)
     }
@@ -196,21 +280,31 @@ impl Reach {
         let mut all = Vec::new();
         for policy in policies {
             check(self.deadline)?;
-            let (for_caller, address) = (caller.sift(policy), Arc::as_ptr(policy).addr());
-            if for_caller.is_empty() {
-                continue;
+            let for_caller = caller.sift(policy, u128::MAX);
+            if !for_caller.is_empty() {
+                all.push(OwnPolicy { policy, for_caller, for_targets: self.sift_for_targets(policy)? });
             }
-            if !self.of_callers.contains_key(&address) {
-                let sifted = self.targets.iter().map(|target| target.sift(policy, self.deadline));
-                self.of_callers.insert(address, (policy.clone(), sifted.collect::<Result<_, _>>()?));
-            }
-            all.push(OwnPolicy { policy, for_caller, for_targets: self.of_callers[&address].1.clone() });
         }
         Ok(all)
     }
 }
 
-fn check(deadline: Instant) -> Result<(), Late> {
+/// Whether they are one version of one policy. A comparison compiles some of those again that the views have.
+pub fn is_same_policy(one: &Policy, other: &Policy) -> bool {
+    std::ptr::eq(one, other) || one.digest() == other.digest() && one.origin() == other.origin()
+}
+
+fn content(outlook: &Outlook<'_>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for step in outlook.all_steps() {
+        (step.policy.digest(), step.policy.team(), step.effect, step.result.ok()).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// # Errors
+/// After the deadline.
+pub fn check(deadline: Instant) -> Result<(), Late> {
     if Instant::now() < deadline { Ok(()) } else { Err(Late) }
 }
 
@@ -229,12 +323,12 @@ impl OwnPolicy<'_> {
 impl Caller {
     fn within<'a>(&'a self, context: Context<'a>) -> Context<'a> {
         let (user, groups) =
-            self.subjects.as_ref().map(|(user, groups)| (user as &dyn Subject, groups as &dyn Subject)).unzip();
+            self.subjects.as_ref().map(|it| (&*it.user as &dyn Subject, &it.groups as &dyn Subject)).unzip();
         Context { user, groups, teams: self.teams.as_ref().map(|teams| teams as &dyn Subject), ..context }
     }
 
-    fn sift(&self, policy: &Policy) -> Sifted {
-        policy.sift(&self.within(Context { unknown: Some(&self.unknown_service), ..Context::default() }))
+    fn sift(&self, policy: &Policy, rules: u128) -> Sifted {
+        policy.sift_among(rules, &self.within(Context { unknown: Some(&self.unknown_service), ..Context::default() }))
     }
 }
 
@@ -280,8 +374,9 @@ impl Target {
         }
     }
 
-    fn unknown_with(&self, part: &'static str) -> Unknown {
-        Unknown::new([&self.parts[..], &[part]].concat())
+    fn unknown_with(&self, of_caller: Option<&'static str>, knows_model: bool) -> Unknown {
+        let parts = self.parts.iter().map(|&part| if knows_model && part == "llm" { "llm.call" } else { part });
+        Unknown::new(parts.chain(of_caller).collect())
     }
 
     fn context<'a>(&'a self, unknown: &'a Unknown) -> Context<'a> {

@@ -3,7 +3,10 @@
 //! A key's name has its owner, so that nobody's list costs more than their own records. Until a batch is charged, it also has a
 //! [`Pending`] record. The messages are stored forms: never change or reuse a tag.
 
+pub mod mark_sets;
 mod pending;
+mod provenance;
+pub mod tables;
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -18,7 +21,10 @@ use octelium_http::{Code, Rejection};
 use prost::Message;
 use tokio::runtime::Handle;
 
-pub use self::pending::{Claim, Part, Pending};
+pub use self::{
+    pending::{Claim, Part, Pending},
+    provenance::Provenance,
+};
 
 /// The most bytes of [`Record`]s, and again of [`Pending`] ones: for one owner, for a team's Users, and for all.
 const OWN_BYTES_MAX: usize = 2 << 20;
@@ -95,6 +101,9 @@ pub struct Record {
     /// Since when its owner or its provider is known to be gone, or 0.
     #[prost(int64, tag = "9")]
     pub orphaned_unix: i64,
+    /// Which of its owner's callers has made it. Nodes below level 20 drop it.
+    #[prost(message, required, tag = "10")]
+    pub provenance: Provenance,
 }
 
 impl Record {
@@ -168,7 +177,8 @@ pub fn check_bounds(state: &State, prefix: &str, owner: &str) -> Result<(), Erro
 }
 
 fn bytes(state: &State, prefix: &str) -> usize {
-    state.keys_with(prefix).map(|(name, sealed)| name.len() + sealed.len()).sum()
+    let objects = state.keys_with(prefix).filter(|(name, _)| !tables::is_table(name));
+    objects.map(|(name, sealed)| name.len() + sealed.len()).sum()
 }
 
 /// How near all records are to their bounds.

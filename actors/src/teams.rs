@@ -10,4 +10,4 @@ mod lent_secrets;
 pub(crate) mod users;
 
 pub use confinement::Confinement;
-pub use users::ShareRule;
+pub use users::{ShareRule, of_own as policy_of_own};

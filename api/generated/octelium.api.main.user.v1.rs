@@ -64,7 +64,7 @@ pub struct GetStatusResponse {
     /// The cluster's domain, such as `example.com`.
     #[prost(string, tag = "1")]
     pub domain: ::prost::alloc::string::String,
-    /// The metadata of the ClusterConfig.
+    /// The metadata and edition of the ClusterConfig.
     #[prost(message, optional, tag = "2")]
     pub cluster: ::core::option::Option<get_status_response::Cluster>,
     /// The caller's User.
@@ -216,6 +216,9 @@ pub mod get_status_response {
             /// When that Credential expires, which also ends the Session.
             #[prost(message, optional, tag = "10001")]
             pub credential_expires_at: ::core::option::Option<::prost_types::Timestamp>,
+            /// Set for an API key, and for a task that one has started. Since level 20.
+            #[prost(message, optional, tag = "10002")]
+            pub key: ::core::option::Option<super::super::KeyAccess>,
         }
         /// Nested message and enum types in `Status`.
         pub mod status {
@@ -286,6 +289,9 @@ pub mod get_status_response {
     pub struct Cluster {
         #[prost(message, optional, tag = "1")]
         pub metadata: ::core::option::Option<super::super::super::meta::v1::Metadata>,
+        /// Which meanings rules and keys have: 1 or 2. Since level 20.
+        #[prost(uint32, tag = "10000")]
+        pub edition: u32,
     }
     impl ::prost::Name for Cluster {
         const NAME: &'static str = "Cluster";
@@ -1914,6 +1920,35 @@ impl ::prost::Name for DecideApprovalRequest {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.api.main.user.v1.DecideApprovalRequest".into()
+    }
+}
+/// The scope and grants of an API key, as they count in the cluster's edition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyAccess {
+    /// The only Services that it may call. Empty for all.
+    #[prost(string, repeated, tag = "1")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The only models. Empty for all.
+    #[prost(string, repeated, tag = "2")]
+    pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The only MCP tools. Empty for all.
+    #[prost(string, repeated, tag = "3")]
+    pub tools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it has its User's roles.
+    #[prost(bool, tag = "4")]
+    pub may_administer: bool,
+    /// The Services that admit it, whether or not they admit its User.
+    #[prost(string, repeated, tag = "5")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for KeyAccess {
+    const NAME: &'static str = "KeyAccess";
+    const PACKAGE: &'static str = "octelium.api.main.user.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.user.v1.KeyAccess".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.user.v1.KeyAccess".into()
     }
 }
 pub mod main_service_server {

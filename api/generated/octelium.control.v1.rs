@@ -1205,7 +1205,7 @@ pub struct ExplainedRule {
     /// The rule's name. Empty if it has none.
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
-    /// ALLOW or DENY; IGNORE or ENFORCE for an enforcement rule.
+    /// ALLOW or DENY; REQUIRE for a requirement; IGNORE or ENFORCE for an enforcement rule.
     #[prost(string, tag = "5")]
     pub effect: ::prost::alloc::string::String,
     /// The rule's priority. Lower numbers decide first.
@@ -1295,7 +1295,7 @@ pub struct ExplainedPart {
     /// From 0. A part belongs to the last one before it with a smaller depth.
     #[prost(uint32, tag = "1")]
     pub depth: u32,
-    /// An expression, or `all of`, `any of`, `none of`, `not` or `Rego`.
+    /// An expression, a short form in words, or `all of`, `any of`, `none of`, `not` or `Rego`.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
     /// `true`, `false`, `absent`, `unknown`, `withheld`, or `failed: …`. For an input, its value in place of the first two.
@@ -1733,6 +1733,9 @@ pub struct ListAccessRequest {
     /// `usesKnownSince`. A response without that field comes from a node that has ignored this one.
     #[prost(message, optional, tag = "7")]
     pub unused_since: ::core::option::Option<::prost_types::Timestamp>,
+    /// Only those who can call this model, under any of its names. NOT_FOUND if no selected Service serves it.
+    #[prost(string, tag = "8")]
+    pub model: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ListAccessRequest {
     const NAME: &'static str = "ListAccessRequest";
@@ -1858,6 +1861,10 @@ pub struct AccessGrant {
     /// If they were asked for, one for each of `services`. Of the holders that aren't Users, only `(anyone)` has them.
     #[prost(message, repeated, tag = "5")]
     pub last_uses: ::prost::alloc::vec::Vec<LastUse>,
+    /// The access in words, such as `all models except smart`, with the marks that requirements set. Empty if that would only be `always`,
+    /// or `if` and the condition.
+    #[prost(string, tag = "6")]
+    pub summary: ::prost::alloc::string::String,
 }
 impl ::prost::Name for AccessGrant {
     const NAME: &'static str = "AccessGrant";
@@ -1920,12 +1927,24 @@ pub struct AccessChange {
     /// How many they are.
     #[prost(uint32, tag = "3")]
     pub holder_count: u32,
-    /// As it will be, or with LOST as it was. It has the first 20 Services.
+    /// As it will be, or with LOST as it was. It has the first 20 Services, and `through` can name several keys.
     #[prost(message, optional, tag = "4")]
     pub grant: ::core::option::Option<AccessGrant>,
     /// How many Services they are.
     #[prost(uint32, tag = "5")]
     pub service_count: u32,
+    /// With CHANGED: the first 20 models, if it is only about some. The grant's `summary` is then about these.
+    #[prost(string, repeated, tag = "6")]
+    pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many they are.
+    #[prost(uint32, tag = "7")]
+    pub model_count: u32,
+    /// What becomes of the access to them.
+    #[prost(enumeration = "access_change::Effect", tag = "8")]
+    pub model_effect: i32,
+    /// The earlier access in words, if they still have some and its words differ.
+    #[prost(string, tag = "9")]
+    pub before: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `AccessChange`.
 pub mod access_change {
@@ -2005,6 +2024,9 @@ pub struct CreateTaskRequest {
     /// How long it lasts. Default: 8 hours, or until the caller's Session ends.
     #[prost(uint32, tag = "7")]
     pub duration_seconds: u32,
+    /// The IDs of outermost tasks of the same User, running or ended, whose marks it starts with. At most 1 000.
+    #[prost(string, repeated, tag = "8")]
+    pub resumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for CreateTaskRequest {
     const NAME: &'static str = "CreateTaskRequest";
@@ -2069,6 +2091,9 @@ pub struct Task {
     /// The marks that rules see for it.
     #[prost(string, repeated, tag = "8")]
     pub marks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only from CreateTask: whether `resumes` has counted. It doesn't while a node runs 0.5.0 or older.
+    #[prost(bool, tag = "9")]
+    pub has_resumed: bool,
 }
 impl ::prost::Name for Task {
     const NAME: &'static str = "Task";
@@ -3092,6 +3117,10 @@ pub struct ApplyResponse {
     /// The log index at which the change took effect, the last one of several; 0 for a dry run and where nothing changed.
     #[prost(uint64, tag = "2")]
     pub index: u64,
+    /// Who gains or loses access, as far as a second suffices. It takes the gRPC metadata `compare-access: true`, and the rights of
+    /// `CompareAccess`. The methods that create, update or delete one resource put it into the metadata `octelium-access-bin`.
+    #[prost(message, optional, tag = "3")]
+    pub access: ::core::option::Option<CompareAccessResponse>,
 }
 impl ::prost::Name for ApplyResponse {
     const NAME: &'static str = "ApplyResponse";
@@ -3518,6 +3547,9 @@ pub struct RollbackResponse {
     /// What the rollback doesn't bring back.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in ApplyResponse.
+    #[prost(message, optional, tag = "4")]
+    pub access: ::core::option::Option<CompareAccessResponse>,
 }
 impl ::prost::Name for RollbackResponse {
     const NAME: &'static str = "RollbackResponse";

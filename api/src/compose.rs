@@ -2,6 +2,8 @@
 //!
 //! Names go into rules in JSON's quotes, which make a literal of CEL.
 
+pub mod key;
+
 use serde_json::{Value, json};
 
 use crate::{
@@ -16,7 +18,7 @@ use crate::{
 pub const KEY_USER: &str = "octelium-delete-with-key";
 
 /// The inline policy of a key that reaches only this Service, and there only these models unless there are none. A model's name
-/// may end with `*`.
+/// may end with `*`. It is for nodes that don't know scopes, and must not change: [`crate::scope::of_rules`] compares stored keys with it.
 pub fn model_key_policy(service: &str, models: &[String]) -> Value {
     let service = json!(name::canonical_service(service));
     let is_service = json!({ "match": format!("ctx.service.metadata.name == {service}") });

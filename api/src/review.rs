@@ -14,10 +14,18 @@ use crate::{
 pub const CSV_HEADER: &str = "who,service,access,condition,through,rule,type,displayName,email,groups,providers,standing,lastLogin,keys,lastUse,usesKnownSince\n";
 /// The most names of a list in a table or a sentence.
 const NAMED_MAX: usize = 5;
+/// The request metadata that asks who gains or loses access by a change.
+pub const COMPARE: &str = "compare-access";
+/// The response metadata with the answer, for methods whose message has no place for it.
+pub const COMPARED: &str = "octelium-access-bin";
 
-/// `always`, or `if` and the condition.
+/// `always`, limits such as `read-only`, or `if` and the condition.
 pub fn access(grant: &AccessGrant) -> String {
-    if grant.condition.is_empty() { "always".to_owned() } else { format!("if {}", grant.condition) }
+    match (grant.summary.as_str(), grant.condition.as_str()) {
+        ("", "") => "always".to_owned(),
+        ("", condition) => format!("if {condition}"),
+        (summary, _) => summary.to_owned(),
+    }
 }
 
 /// What people call the Service with this full name.
@@ -34,7 +42,8 @@ pub fn services(names: &[String], total: usize) -> String {
     some_of(names.iter().map(|full| service(full)), total)
 }
 
-fn some_of<'a>(names: impl Iterator<Item = &'a str>, total: usize) -> String {
+/// The first few of `total` names.
+pub fn some_of<'a>(names: impl Iterator<Item = &'a str>, total: usize) -> String {
     let named = names.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
     if total > NAMED_MAX { format!("{named} and {} more", total - NAMED_MAX) } else { named }
 }
@@ -102,7 +111,7 @@ pub fn csv(holder: &AccessHolder) -> impl Iterator<Item = String> {
         [r#type, display_name, email, &groups, &providers, standing, &last_login(holder)].map(|text| field(text));
     let (facts, all_keys) = (facts.join(","), holder.keys.iter().map(key).collect::<Vec<_>>().join(", "));
     let none = grants.is_empty().then(|| format!("{},,none,,,,{facts},{},,\n", field(name), field(&all_keys)));
-    let lines = grants.iter().flat_map(move |AccessGrant { services, through, rule, condition, last_uses }| {
+    let lines = grants.iter().flat_map(move |AccessGrant { services, through, rule, condition, last_uses, .. }| {
         let access = if condition.is_empty() { "always" } else { "if" };
         let own_key =
             through.strip_prefix("key ").and_then(|name| holder.keys.iter().find(|key| key.name == name)).map(key);
@@ -117,17 +126,32 @@ pub fn csv(holder: &AccessHolder) -> impl Iterator<Item = String> {
     lines.chain(none)
 }
 
+/// What becomes of the access to the change's models, or else to its Services.
+pub fn effect(change: &AccessChange) -> Effect {
+    if change.models.is_empty() { change.effect() } else { change.model_effect() }
+}
+
 /// Who would gain or lose what.
 pub fn change(change: &AccessChange) -> String {
     let who = some_of(change.holders.iter().map(String::as_str), change.holder_count as usize);
-    let grant = change.grant.clone().unwrap_or_default();
-    let what = services(&grant.services, change.service_count as usize);
-    let through = if grant.through.is_empty() { String::new() } else { format!(" through {}", grant.through) };
-    let (access, rule) = (access(&grant), &grant.rule);
     let ending = if change.holder_count == 1 { "s" } else { "" };
-    match change.effect() {
-        Effect::Gained => format!("{who} gain{ending} access to {what}{through}: {access} ({rule})"),
-        Effect::Lost => format!("{who} lose{ending} access to {what}{through} ({rule})"),
-        Effect::Changed => format!("{who} get{ending} different access to {what}{through}: {access} ({rule})"),
+    let grant = change.grant.clone().unwrap_or_default();
+
+    let services = services(&grant.services, change.service_count as usize);
+    let models = some_of(change.models.iter().map(String::as_str), change.model_count as usize);
+    let (access_to, what) = match change.model_count {
+        0 => ("access to ", services),
+        1 => ("", format!("model {models} at {services}")),
+        _ => ("", format!("models {models} at {services}")),
+    };
+
+    let through = if grant.through.is_empty() { String::new() } else { format!(" through {}", grant.through) };
+    let before = if change.before.is_empty() { String::new() } else { format!("; before: {}", change.before) };
+    let access = access(&grant);
+    let rule = &grant.rule;
+    match effect(change) {
+        Effect::Gained => format!("{who} gain{ending} {access_to}{what}{through}: {access} ({rule})"),
+        Effect::Lost => format!("{who} lose{ending} {access_to}{what}{through} ({rule})"),
+        Effect::Changed => format!("{who} get{ending} different access to {what}{through}: {access} ({rule}{before})"),
     }
 }

@@ -5,6 +5,8 @@ pub mod content;
 
 use crate::control::{ExplainedPart, ExplainedRule, Explanation, explained_rule::Outcome, explanation::Verdict};
 
+/// The `effect` of a requirement.
+pub const REQUIRE: &str = "REQUIRE";
 /// The width of the column of labels.
 const LABEL_CHARS: usize = 10;
 
@@ -86,7 +88,11 @@ pub fn caveats(of: &Explanation) -> [(&'static str, String); 3] {
 
 /// What became of a rule, in words.
 pub fn outcome(rule: &ExplainedRule) -> String {
+    let is_requirement = rule.effect == REQUIRE;
     let outcome = match rule.outcome() {
+        Outcome::Matched if is_requirement => "applies".to_owned(),
+        Outcome::NotMatched if is_requirement => "doesn't apply".to_owned(),
+        Outcome::Unknown if is_requirement => "may apply".to_owned(),
         Outcome::Matched => "matches".to_owned(),
         Outcome::NotMatched => "doesn't match".to_owned(),
         Outcome::Failed => format!("fails ({})", rule.error),

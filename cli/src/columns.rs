@@ -6,13 +6,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use octelium_api::{Kind, Object, config::upstream_urls, container, core, login, long_form, meta, name, notifier};
+use octelium_api::{
+    Kind, Object, compose::key, config::upstream_urls, container, core, edition::Edition, login, long_form, meta, name,
+    notifier,
+};
 use prost_types::Timestamp;
 
 use crate::{
     budgets,
     config::Settings,
-    output,
+    keys, output,
+    session::Cluster,
     time::{age, remaining, span},
 };
 
@@ -26,9 +30,19 @@ pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
         Kind::Session => {
             &["Name", "User", "Type", "Expires In", "Age", "State", "Connected", "Provider", "AAL", "Device", "Locked"]
         }
-        Kind::Credential => {
-            &["Name", "User", "Age", "Type", "Expires In", "Token Ends In", "Old Key Ends In", "Last Used", "State"]
-        }
+        Kind::Credential => &[
+            "Name",
+            "User",
+            "Age",
+            "Type",
+            "Expires In",
+            "Token Ends In",
+            "Old Key Ends In",
+            "Last Used",
+            "State",
+            "Scope",
+            "Grants",
+        ],
         Kind::Policy => &["Name", "Rules", "Age", "Disabled"],
         Kind::Device => &["Name", "User", "State", "Age", "OS Type", "Hostname", "Locked"],
         Kind::Authenticator => {
@@ -72,15 +86,26 @@ pub struct Site {
     pub domain: String,
     /// `(host, port)`
     pub address: (String, u16),
+    /// What keys mean there.
+    pub edition: Edition,
 }
 
 impl From<&Settings> for Site {
     fn from(settings: &Settings) -> Self {
-        Self { domain: settings.domain.clone(), address: settings.address.clone() }
+        Self { domain: settings.domain.clone(), address: settings.address.clone(), edition: Edition::default() }
     }
 }
 
 impl Site {
+    /// For the cells of these kinds.
+    pub(crate) async fn of(cluster: &mut Cluster, kinds: &[Kind]) -> anyhow::Result<Self> {
+        let mut site = Self::from(cluster.settings());
+        if kinds.contains(&Kind::Credential) {
+            site.edition = Box::pin(keys::edition(cluster)).await?;
+        }
+        Ok(site)
+    }
+
     /// Prints a note if the port in URLs may exist on this machine only.
     pub fn note_port_forward(&self) {
         if self.may_be_port_forward() {
@@ -194,7 +219,9 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let r#type = word(spec.r#type().as_str_name(), "TYPE_UNKNOWN");
             let expires = remaining(spec.expires_at.as_ref(), now);
             let token = token_cells(&spec, &credential.status.clone().unwrap_or_default(), now);
-            [vec![name, spec.user, age, r#type, expires], token.into()].concat()
+            let access = key::access(credential, site.edition);
+            let access = access.map(|it| [key::scope_in_words(&it), key::services_in_words(&it.grants)]);
+            [vec![name, spec.user, age, r#type, expires], token.into(), access.unwrap_or_default().into()].concat()
         }
         Object::Policy(policy) => {
             let spec = policy.spec.clone().unwrap_or_default();
@@ -330,7 +357,7 @@ mod tests {
     use super::*;
 
     fn site(domain: &str, host: &str, port: u16) -> Site {
-        Site { domain: domain.to_owned(), address: (host.to_owned(), port) }
+        Site { domain: domain.to_owned(), address: (host.to_owned(), port), edition: Edition::default() }
     }
 
     #[test]

@@ -33,7 +33,7 @@ octeliumctl create model fast --target openai/gpt-5-mini --fallback anthropic/cl
 octeliumctl create key ci --model fast --budget 20/day --expire-in 90d
 # For a program that may call one Service
 octeliumctl create key billing --service orders --expire-in 90d
-# With a person's rights
+# With a person's access
 octeliumctl create key laptop --user ann --expire-in 90d
 # Replace a key, and accept the old one for another day
 octeliumctl create key ci --rotate --overlap 24h
@@ -44,6 +44,8 @@ octeliumctl create member lea --team payments --role viewer
 octeliumctl set service orders spec.upstream=http://localhost:8000/v2
 # Add to a list
 octeliumctl set service orders spec.allow.groups+=ops
+# Let a key call another model
+octeliumctl set key ci models+=openai/gpt-5-mini
 octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true
 octeliumctl unset service site spec.routes
 octeliumctl edit service wiki
@@ -116,6 +118,7 @@ octeliumctl get certificates
 octeliumctl describe certificates
 octeliumctl get events
 octeliumctl describe events --type key-expiring
+octeliumctl check edition
 octeliumctl check notifier slack
 octeliumctl check identityprovider company
 octeliumctl check ingress ingress.yaml
@@ -127,6 +130,7 @@ octeliumctl describe batches --user ann
 octeliumctl release batch "$ID"
 
 octeliumctl logs --user ann --since 1h
+octeliumctl logs --key ci
 octeliumctl top --since today
 octeliumctl traffic orders --since 7d
 # A request, by the ID in its response or in `logs`

@@ -1,8 +1,18 @@
 //! API keys on the command line: the Credentials of type API_KEY.
 
-use octelium_api::{Object, core::credential::spec::Type};
+use octelium_api::{
+    Kind, Object, compose,
+    core::{ClusterConfig, Credential, credential::spec::Type},
+    edition::Edition,
+    user::GetStatusRequest,
+};
 
-use crate::UsageError;
+use crate::{
+    UsageError,
+    exit::{self, Exit},
+    kinds, output,
+    session::Cluster,
+};
 
 /// The words that stand for them where a kind is expected.
 pub const WORDS: [&str; 4] = ["key", "keys", "apikey", "apikeys"];
@@ -10,6 +20,45 @@ pub const WORDS: [&str; 4] = ["key", "keys", "apikey", "apikeys"];
 /// Whether the resource is a Credential of another type.
 pub fn is_other_credential(object: &Object) -> bool {
     matches!(object, Object::Credential(other) if other.spec.as_ref().is_none_or(|spec| spec.r#type() != Type::ApiKey))
+}
+
+/// The cluster's edition, or the default for a caller who may not ask for it in any way.
+pub(crate) async fn edition(cluster: &mut Cluster) -> anyhow::Result<Edition> {
+    match Box::pin(cluster.user(async |user| user.get_status(GetStatusRequest {}).await)).await {
+        // Nodes without editions send 0.
+        Ok(status) => Ok(match status.cluster.unwrap_or_default().edition {
+            0 => Edition::default(),
+            number => Edition::numbered(number).unwrap_or(Edition::LATEST),
+        }),
+        Err(error) if exit::of(&error) == Exit::Denied => {
+            let config = visible(cluster, Kind::ClusterConfig, "").await?;
+            Ok(Edition::of(config.and_then(|config| ClusterConfig::try_from(config).ok()?.spec).as_ref()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Those of these Services that exist, and that the caller may read.
+pub(crate) async fn services(cluster: &mut Cluster, names: &[String]) -> anyhow::Result<Vec<Object>> {
+    let mut found = Vec::new();
+    for name in names {
+        found.extend(visible(cluster, Kind::Service, name).await?);
+    }
+    Ok(found)
+}
+
+async fn visible(cluster: &mut Cluster, kind: Kind, name: &str) -> anyhow::Result<Option<Object>> {
+    match Box::pin(cluster.core(async |core| kinds::get(core, kind, name).await)).await {
+        Err(error) if matches!(exit::of(&error), Exit::Denied | Exit::NotFound) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Says what limits a key, and what admits it.
+pub fn describe(key: &Credential, edition: Edition) {
+    if let (Some(access), Some(spec)) = (compose::key::access(key, edition), &key.spec) {
+        compose::key::sentences(&access, &spec.user).iter().for_each(|sentence| output::note(sentence));
+    }
 }
 
 /// Keeps a command about a key from changing another Credential of that name.

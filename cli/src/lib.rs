@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a command reads the clock; nothing here decides about access")]
 
+mod access;
 mod browser;
 mod budgets;
 mod channel;
@@ -75,6 +76,8 @@ pub fn octelium() -> ExitCode {
 }
 
 fn finish(result: anyhow::Result<()>) -> ExitCode {
+    // A command that fails may have made some of its changes.
+    access::print();
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is::<exit::Differences>() => ExitCode::FAILURE,

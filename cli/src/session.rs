@@ -34,7 +34,7 @@ use tonic::{
 
 pub use self::assertion::Assertion;
 use crate::{
-    UsageError,
+    UsageError, access,
     channel::{self, LONG_TIMEOUT, REQUEST_TIMEOUT},
     config::{self, Settings},
     exit::{self, Exit},
@@ -385,6 +385,7 @@ impl Cluster {
         let keep = async |channel| {
             let (metadata, message, _) = call(channel).await?.into_parts();
             print_warnings(&metadata);
+            access::keep_from(&metadata);
             response.set(Some(message));
             Ok(())
         };

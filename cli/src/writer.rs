@@ -1,19 +1,39 @@
 //! Tells the server which command makes a change, so that a later `apply` can name it.
 
-use std::sync::OnceLock;
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, Ordering},
+};
 
-use octelium_api::fields::MEANS;
+use octelium_api::{
+    fields::MEANS,
+    level::{self, Level},
+    review,
+};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
+use crate::access;
+
+static COMPARES_ACCESS: AtomicBool = AtomicBool::new(false);
 static COMMAND: OnceLock<MetadataValue<Ascii>> = OnceLock::new();
 
 /// Names the command of all later calls.
 pub fn begin(command: &str) {
     COMMAND.get_or_init(|| format!("octeliumctl {command}").parse().expect("the names of commands are ASCII"));
+    compare_access(access::COMMANDS.contains(&command));
 }
 
-/// Adds the command, if there is one, to a call.
+/// Whether later changes ask who gains or loses [`access`].
+pub fn compare_access(is_wanted: bool) {
+    COMPARES_ACCESS.store(is_wanted, Ordering::Relaxed);
+}
+
+/// Adds to a call which fields this program knows, and the command if there is one.
 pub fn inject(metadata: &mut MetadataMap) {
+    metadata.insert(level::OF_CLIENT, Level::CURRENT.0.into());
+    if COMPARES_ACCESS.load(Ordering::Relaxed) {
+        metadata.insert(review::COMPARE, MetadataValue::from_static("true"));
+    }
     if let Some(command) = COMMAND.get() {
         metadata.insert(MEANS, command.clone());
     }

@@ -76,6 +76,12 @@ impl Replica {
         self.state().level() >= level || self.members_below(level).iter().all(|member| member.id == self.node_id())
     }
 
+    /// Whether a member is known to lack this level. It asks nobody, and records nothing.
+    pub fn has_member_below(&self, level: Level) -> bool {
+        let is_known = |member: &Member| self.inner.levels.lock().contains_key(&member.id);
+        self.state().level() < level && self.members_below(level).iter().any(is_known)
+    }
+
     /// Raises the level for usage with uids, if there can be any and all members know it. Otherwise `apply` drops them.
     ///
     /// # Errors

@@ -1,6 +1,9 @@
 # Required. A Service `api` answers at api.<domain>. It can't be changed after the first start.
 domain: ""
 
+# The edition of a new cluster. Choose 2, in which a limit only limits. An existing cluster keeps its own. Default: 1.
+edition: null
+
 image:
   # Required. k8s/image makes the image.
   repository: ""

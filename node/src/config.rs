@@ -28,7 +28,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use octelium_api::text;
+use octelium_api::{edition::Edition, text};
 use octelium_consensus::seal::{KeyFile, Wrapper};
 use octelium_http1::{Limits, PoolLimits};
 use octelium_proxy::{
@@ -103,6 +103,8 @@ pub struct Config {
     /// The settings that were given, each with its value in `Debug` form.
     pub given: Vec<(&'static str, String)>,
     pub domain: String,
+    /// The edition that a new cluster gets.
+    pub edition: Option<Edition>,
     /// The CA of a new cluster vouches only for this name and those below it. Only the quickstart sets it.
     pub ca_constraint: Option<&'static str>,
     pub data_dir: PathBuf,
@@ -206,6 +208,11 @@ impl Settings {
         if !is_domain(&domain) {
             bail!("domain: `{domain}` is not a domain in lower case, like `example.com`");
         }
+        let edition = self
+            .edition
+            .map(|number| number.to_string().parse::<Edition>())
+            .transpose()
+            .map_err(|error| anyhow!("edition: {error}"))?;
         let listen = listeners::addresses(&self)?;
         let public_url = listeners::public_url(&self, &domain)?;
         let certificates = listeners::certificates(&self)?;
@@ -308,6 +315,7 @@ impl Settings {
         Ok(Config {
             given,
             domain,
+            edition,
             ca_constraint: None,
             opens_route_ports: kubernetes.as_ref().is_some_and(Kubernetes::serves_routes),
             data_dir,
@@ -448,6 +456,7 @@ mod tests {
                 "domain: example.com\nmetricsListen: 127.0.0.1:443",
                 "metricsListen: `127.0.0.1:443` is taken by `listen`",
             ),
+            ("domain: example.com\nedition: 3", "edition: there is no edition `3`"),
             ("domain: example.com\nworkers: 0", "workers: 0 is not between"),
             ("domain: example.com\nheadTimeout: 10", "headTimeout"),
             ("domain: example.com\nheadTimeout: 10 S", "headTimeout: `10 S` is not a duration"),

@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Result, bail};
 use octelium_api::{
     control::{PolicyTest, TestPoliciesResponse},
+    edition::Edition,
     manifest::Document,
 };
 use octelium_control::{Clock, Rejection, policy_test::offline::Cluster};
@@ -32,6 +33,9 @@ pub struct Options {
     /// The domain of the cluster. Give it if tests use URLs, or rules read host names
     #[arg(long, default_value = "cluster.invalid")]
     domain: String,
+    /// The edition of the cluster, unless a ClusterConfig among the files names one
+    #[arg(long, default_value_t, value_name = "1|2")]
+    edition: Edition,
     /// Also write the results to this file as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -65,7 +69,7 @@ fn test(options: &Options, errors: &mut Vec<String>) -> Result<bool> {
         bail!("{}; no test was run", count(errors.len(), "error"));
     }
     check::has_tests(&tests)?;
-    let response = match decide(&options.domain.to_ascii_lowercase(), &documents, &tests) {
+    let response = match decide(&options.domain.to_ascii_lowercase(), options.edition, &documents, &tests) {
         Ok(response) => response,
         Err(Rejection { violations }) => {
             let located = |path: &str, message: &str| {
@@ -88,10 +92,12 @@ fn test(options: &Options, errors: &mut Vec<String>) -> Result<bool> {
 
 fn decide(
     domain: &str,
+    edition: Edition,
     documents: &[Document],
     tests: &[Document<PolicyTest>],
 ) -> Result<TestPoliciesResponse, Rejection> {
-    let cluster = Cluster::new(domain, &documents.iter().map(|document| &document.object).collect::<Vec<_>>())?;
+    let cluster =
+        Cluster::new(domain, edition, &documents.iter().map(|document| &document.object).collect::<Vec<_>>())?;
     if !cluster.stand_ins.is_empty() {
         let names: Vec<_> = cluster.stand_ins.iter().map(|(kind, name)| format!("{kind} `{name}`")).collect();
         tell("note: ", &format!("assuming that the cluster has the data of {}", names.join(", ")));

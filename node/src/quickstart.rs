@@ -85,6 +85,9 @@ pub struct Options {
     /// Number of nodes, all in this process and on consecutive ports. Nodes from an earlier start are always started
     #[arg(long, env = "OCTELIUM_NODE_QUICKSTART_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     pub nodes: u16,
+    /// Edition of a new cluster. Choose 2, in which a limit only limits. Existing data keeps its own [default: 1]
+    #[arg(long, env = "OCTELIUM_NODE_EDITION", value_name = "1|2")]
+    pub edition: Option<u32>,
     /// Directory for all data
     #[arg(long, env = "OCTELIUM_NODE_DATA_DIR", default_value = "octelium-data", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -211,6 +214,7 @@ fn config(options: &Options, upstream: SocketAddr, number: u16) -> Result<Config
     }
     let settings = Settings {
         domain: Some(DOMAIN.to_owned()),
+        edition: options.edition.filter(|_| number == 0),
         access_log: Some(data_dir.join("access.log").display().to_string()),
         data_dir: Some(data_dir),
         listen: Some(listen),

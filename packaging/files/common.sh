@@ -37,7 +37,7 @@ print_first_steps() {
     fi
     cat <<END
 Octelium is installed, but not started. To start it:
-  1. Set "domain" in /etc/octelium/node.yaml. The first start creates a cluster, whose domain can't be changed.
+  1. Set "domain" and "edition: 2" in /etc/octelium/node.yaml. The first start creates a cluster, whose domain can't be changed.
   2. Run: systemctl enable --now octelium
 END
 }

@@ -5,6 +5,9 @@
 # Set the domain before the first start. That start creates a cluster, whose domain can't be changed.
 #domain: example.com
 
+# Set this before the first start too. The manual describes edition 2, and an existing cluster keeps its own.
+#edition: 2
+
 # The service can write only to these two directories.
 dataDir: /var/lib/octelium
 accessLog: /var/log/octelium/access.log

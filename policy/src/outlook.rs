@@ -7,9 +7,9 @@ mod terms;
 
 use std::ops::BitAnd;
 
-use octelium_api::core;
+use octelium_api::{allow, core};
 
-use crate::{Budget, Context, Effect, EvalError, Policy, Step, access::Input, trace::Tracer};
+use crate::{Budget, Context, Effect, EvalError, Policy, Step, access::Input, policy::Rule, trace::Tracer};
 
 /// What is known of a policy's rules, as a bit for each.
 #[derive(Debug, Clone, Copy, Default)]
@@ -25,6 +25,11 @@ impl Sifted {
     /// Whether no rule can match.
     pub fn is_empty(self) -> bool {
         self.allowing | self.denying == 0
+    }
+
+    /// A bit for each rule that may.
+    pub fn open_rules(self) -> u128 {
+        self.allowing | self.denying
     }
 
     /// Whether an ALLOW rule may.
@@ -75,8 +80,13 @@ impl BitAnd for Sifted {
 impl Policy {
     /// Evaluates its rules as far as `ctx` is known.
     pub fn sift(&self, ctx: &Context<'_>) -> Sifted {
+        self.sift_among(u128::MAX, ctx)
+    }
+
+    /// The same for only [some rules](Sifted::open_rules).
+    pub fn sift_among(&self, rules: u128, ctx: &Context<'_>) -> Sifted {
         let (mut sifted, mut budget) = (Sifted::default(), Budget::new());
-        for index in self.indexes() {
+        for index in self.indexes().filter(|index| rules & 1 << index != 0) {
             let Some(result) = self.possible_result(index, ctx, &mut budget) else { continue };
             let rule = self.rule(index);
             match rule.effect {
@@ -121,6 +131,10 @@ pub struct Outlook<'p> {
     pub steps: Vec<Step<'p>>,
     /// The rules that may ask for approval.
     pub approvals: Vec<Step<'p>>,
+    /// The requirements that may set a mark.
+    pub marks: Vec<Step<'p>>,
+    /// If a step [is the bound](Step::is_bound): the rules of grants, of which one must match.
+    pub grants: Vec<Step<'p>>,
 }
 
 impl<'p> Outlook<'p> {
@@ -129,24 +143,39 @@ impl<'p> Outlook<'p> {
         let trace = Tracer::run_sifted(policies, sifted, ctx, &mut Budget::new());
         // A real request may skip what has cost too much here.
         let is_cut_short = trace.steps.last().is_some_and(|step| step.result == Err(EvalError::Budget));
+        let effect = trace.effect.filter(|_| !is_cut_short);
         let mut outlook =
-            Self { effect: trace.effect.filter(|_| !is_cut_short), steps: trace.steps, approvals: Vec::new() };
+            Self { effect, steps: trace.steps, approvals: Vec::new(), marks: Vec::new(), grants: Vec::new() };
+        let is_bounded = effect.is_none() && outlook.steps.iter().any(Step::is_bound);
+
         let mut budget = Budget::new();
-        for (&policy, sifted) in policies.iter().zip(sifted).filter(|(policy, _)| policy.has_approvals()) {
+        for (&policy, sifted) in policies.iter().zip(sifted) {
+            let mut step = |index| {
+                let result = sifted.result(policy, index, ctx, &mut budget)?;
+                let Rule { id, condition, source, .. } = policy.rule(index);
+                Some(Step { policy, rule: Some(id), effect: "ALLOW", result, is_deciding: false, condition, source })
+            };
+            if is_bounded && policy.is_grant() {
+                let allowing = policy.indexes().filter(|index| policy.rule(*index).effect == Effect::Allow);
+                outlook.grants.extend(allowing.filter_map(&mut step));
+            }
+            if !policy.has_approvals() && !policy.reads().mark_rules {
+                continue;
+            }
+
             let exempt_above = outlook.exempting_priority(policy);
             for index in policy.indexes() {
                 let rule = policy.rule(index);
-                if rule.id.approval.is_some()
-                    && (rule.id.is_requirement || rule.id.priority <= exempt_above)
-                    && let Some(result) = sifted.result(policy, index, ctx, &mut budget)
-                {
-                    let (condition, source, rule) = (&rule.condition, &*rule.source, Some(&rule.id));
-                    let step = Step { policy, rule, effect: "ALLOW", result, is_deciding: false, condition, source };
-                    outlook.approvals.push(step);
+                if rule.id.approval.is_some() && (rule.id.is_requirement || rule.id.priority <= exempt_above) {
+                    outlook.approvals.extend(step(index));
+                }
+                if rule.mark.is_some() && rule.requirement.is_some() {
+                    outlook.marks.extend(step(index));
                 }
             }
-            // The trace never gets to a policy that has only requirements.
-            if policy.used_slots() == 0 {
+            // Requirements also bind where the trace has ended before their policy.
+            let has_requirements = policy.all_rules().iter().any(|rule| rule.id.is_requirement);
+            if has_requirements && outlook.enforcement_of(policy).next().is_none() {
                 outlook.steps.extend(Tracer::enforcement_steps(policy, ctx));
             }
         }
@@ -169,13 +198,18 @@ impl<'p> Outlook<'p> {
 
     /// Equal for outlooks with the same rules and results, for as long as their policies live.
     pub fn identity(&self) -> impl Iterator<Item = (usize, Option<bool>)> {
-        self.steps.iter().chain(&self.approvals).map(|step| (std::ptr::from_ref(step.source).addr(), step.result.ok()))
+        self.all_steps().map(|step| (std::ptr::from_ref(step.source).addr(), step.result.ok()))
     }
 
-    /// A digest of what is known inside the conditions that stay open. With it, `model in attrs.models` changes when the list does.
+    /// Those of all its lists.
+    pub fn all_steps(&self) -> impl Iterator<Item = &Step<'p>> {
+        [&self.steps, &self.approvals, &self.marks, &self.grants].into_iter().flatten()
+    }
+
+    /// A digest of what is known inside the written conditions that stay open. With it, `model in attrs.models` changes when the list does.
     pub fn digest(&self, ctx: &Context<'_>) -> u64 {
-        let steps = self.steps.iter().filter(|_| self.effect.is_none()).chain(&self.approvals);
-        let open = steps.filter(|step| step.result == Err(EvalError::Unknown));
+        let steps = self.steps.iter().filter(|_| self.effect.is_none()).chain(&self.approvals).chain(&self.marks);
+        let open = steps.filter(|step| step.result == Err(EvalError::Unknown) && !step.policy.is_grant());
         let digests = open.map(|Step { policy, condition, .. }| {
             policy.seeing(ctx, |ctx| {
                 terms::digest(condition.node(), Input { ctx, attrs: Some(policy.attrs()), needs_request: None })
@@ -189,5 +223,16 @@ impl<'p> Step<'p> {
     /// Its condition, as it is written.
     pub fn source(&self) -> &'p core::Condition {
         self.source
+    }
+
+    /// The requirement that its rule stands for.
+    pub fn written_requirement(&self) -> Option<&'p core::Requirement> {
+        let rule = self.policy.all_rules().iter().find(|rule| std::ptr::eq(&*rule.source, self.source))?;
+        rule.requirement.as_deref()
+    }
+
+    /// Whether it is the rule of [`allow::bound`].
+    pub fn is_bound(&self) -> bool {
+        self.effect == "DENY" && self.policy.origin().inline_name() == allow::OF_SERVICE
     }
 }

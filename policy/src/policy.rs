@@ -106,6 +106,8 @@ pub(crate) struct Rule {
     pub condition: Condition,
     /// The condition as it is written, for explanations.
     pub source: Box<octelium_api::core::Condition>,
+    /// The requirement that it stands for.
+    pub requirement: Option<Box<octelium_api::core::Requirement>>,
 }
 
 #[derive(Debug)]
@@ -512,7 +514,7 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
         is_requirement: !admits && effect == Effect::Allow,
         approval: rule.approval.clone(),
     };
-    Rule { id: Arc::new(id), effect, mark, condition, source }
+    Rule { id: Arc::new(id), effect, mark, condition, source, requirement: None }
 }
 
 fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path: &str) -> EnforcementRule {

@@ -78,6 +78,13 @@ fn model(input: Input<'_>, budget: &mut Budget) -> Result<Option<Arc<str>>, Eval
     match input.read(&Access::Llm(LlmField::Model), budget).map(|model| model.into_value()) {
         Ok(Value::String(model)) => Ok(Some(model)),
         Ok(_) | Err(EvalError::Missing) => Ok(None),
+        // A review can name a model to these terms alone.
+        Err(EvalError::Unknown) if input.ctx.unknown.is_some_and(|unknown| unknown.has("llm")) => {
+            match input.ctx.model.ok_or(EvalError::Unknown)? {
+                Value::String(model) => Ok(Some(model.clone())),
+                _ => Ok(None),
+            }
+        }
         Err(error) => Err(error),
     }
 }

@@ -22,7 +22,7 @@ impl Unknown {
     ///
     /// Wider parts are `http`, `grpc`, `llm`, `mcp` and `openapi` of the request, `grpc.method` for all of a call but its package,
     /// `user` with its Groups, `profile` for what a provider tells of a new User, `service` with its Namespace, `upstream` and `time`.
-    /// `marks` is a part of `session`.
+    /// `marks` is a part of `session`, and `llm.call` is all of `llm` but the model.
     pub fn new(parts: Vec<&'static str>) -> Self {
         Self { parts, met: RefCell::default() }
     }
@@ -102,12 +102,13 @@ fn wider_parts(access: &Access) -> &'static [&'static str] {
         Access::Http(via, _) | Access::Header(via, _) | Access::QueryParam(via, _) => match via {
             Via::Http => &["http"],
             Via::Grpc => &["grpc", "grpc.method"],
-            Via::Llm => &["llm"],
+            Via::Llm => &["llm", "llm.call"],
             Via::Mcp => &["mcp"],
         },
         Access::Grpc(GrpcField::Package) => &["grpc"],
         Access::Grpc(_) => &["grpc", "grpc.method"],
-        Access::Llm(_) => &["llm"],
+        Access::Llm(LlmField::Model | LlmField::ProviderModels) => &["llm"],
+        Access::Llm(_) => &["llm", "llm.call"],
         Access::Mcp(_) => &["mcp"],
         Access::OpenApi(_) => &["openapi"],
         Access::Subject(SubjectKind::User, path) => match path.get(1).map(|name| &**name) {

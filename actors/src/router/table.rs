@@ -36,16 +36,11 @@ pub struct Table {
 }
 
 impl Table {
-    /// Makes everything from `state`. `sealing` opens the tables of prices.
-    pub fn build(
-        domain: &str,
-        policy_cache: Arc<PolicyCache>,
-        state: &State,
-        sealing: Option<Arc<SealingKey>>,
-    ) -> Self {
+    /// An empty table. `sealing` opens the tables of prices.
+    pub fn new(domain: &str, policy_cache: Arc<PolicyCache>, sealing: Option<Arc<SealingKey>>) -> Self {
         let upstreams = compile::Upstreams::new(sealing);
         let (routes, signing) = (HashMap::new(), HashSet::new());
-        let mut table = Self {
+        Self {
             policy_cache,
             upstreams,
             routes,
@@ -53,7 +48,17 @@ impl Table {
             exchanging: HashSet::new(),
             borrowing: HashSet::new(),
             view: Routes::empty(domain),
-        };
+        }
+    }
+
+    /// Makes everything from `state`.
+    pub fn build(
+        domain: &str,
+        policy_cache: Arc<PolicyCache>,
+        state: &State,
+        sealing: Option<Arc<SealingKey>>,
+    ) -> Self {
+        let mut table = Self::new(domain, policy_cache, sealing);
         table.add_all(state, &state.list(Kind::Service).collect::<Vec<_>>());
         let budgets: Vec<_> = state.list(Kind::Budget).map(|stored| &stored.object).collect();
         table.view.budgets.replace(&[], &budgets, state.index());
@@ -215,7 +220,8 @@ impl Table {
         }
     }
 
-    fn add_all(&mut self, state: &State, services: &[&Arc<Stored>]) {
+    /// Compiles Services that it doesn't have yet.
+    pub fn add_all(&mut self, state: &State, services: &[&Arc<Stored>]) {
         let namespaces = compile::Namespaces::default();
         let routes = octelium_policy::compile_each(services, |stored| {
             compile::route(state, &self.policy_cache, &self.upstreams, &namespaces, &self.view.domain, stored)

@@ -13,7 +13,7 @@ use octelium_api::{
 use octelium_consensus::State;
 use uuid::Uuid;
 
-use super::entry::CredentialState;
+use super::entry::{CredentialState, Rendered};
 use crate::{
     login,
     policies::{Collected, PolicyCache, Role},
@@ -53,6 +53,7 @@ pub fn state_of(state: &State, object: &Object) -> CredentialState {
         has_generated_rules: spec.scope != written.scope,
         has_own_user,
         only_narrows,
+        recorded: Rendered::default(),
     }
 }
 

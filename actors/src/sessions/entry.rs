@@ -1,6 +1,6 @@
 //! One Session and one User as the request path needs them: everything looked up, nothing left to parse.
 
-use std::sync::{Arc, atomic::AtomicUsize};
+use std::sync::{Arc, OnceLock, atomic::AtomicUsize};
 
 use octelium_api::{
     Object, Reference,
@@ -114,6 +114,17 @@ pub struct CredentialState {
     pub has_own_user: bool,
     /// Whether its policies admit it nowhere.
     pub only_narrows: bool,
+    /// What access records say of it.
+    pub recorded: Rendered,
+}
+
+/// A part of access records in both of their formats. The first record that needs one renders it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Rendered {
+    /// For a line of JSON.
+    pub json: OnceLock<Arc<[u8]>>,
+    /// For OTLP.
+    pub otlp: OnceLock<Arc<[u8]>>,
 }
 
 /// A Session and all that a decision about it needs.

@@ -134,7 +134,7 @@ fn exceeded_by(route: &Route, session: &SessionEntry, context: &Context<'_>) -> 
 
 /// Its roles decide what a key administers, and the control plane decides which methods a task may call.
 fn at_api(session: &SessionEntry, context: &Context<'_>) -> Option<List> {
-    let lists = session.scope_of_key().filter(|_| session.task.is_none() && !session.principal.has_roles())?;
+    let lists = session.scope_of_key().filter(|_| session.task.is_none())?;
     let call = context.request.and_then(Request::grpc)?;
     (!is_administrative(call.package) && !ABOUT_ITSELF.contains(&call.method)).then(|| List::narrowest(lists))
 }

@@ -9,7 +9,7 @@ use octelium_consensus::{
     },
 };
 
-use super::Origin;
+use super::{Origin, Provenance};
 
 /// A batch that isn't charged yet. A background response counts as a batch of one request.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -77,7 +77,7 @@ pub struct Pending {
     /// Why the last polls failed, or empty.
     #[prost(string, tag = "21")]
     pub problem: String,
-    /// Whether it is a background response. The following fields are only for those.
+    /// Whether it is a background response. The next two fields are only for those.
     #[prost(bool, tag = "22")]
     pub is_background: bool,
     /// The most tokens that it can write.
@@ -86,6 +86,12 @@ pub struct Pending {
     /// Whether its owner wants to delete it, so that the leader cancels it.
     #[prost(bool, tag = "24")]
     pub is_unwanted: bool,
+    /// For the records of the batch and its results. Nodes below level 20 drop this and the next field.
+    #[prost(message, required, tag = "25")]
+    pub provenance: Provenance,
+    /// The IDs of the task that has created it and of those above that, the outermost first.
+    #[prost(string, repeated, tag = "26")]
+    pub tasks: Vec<String>,
 }
 
 /// A batch's part in one budget.

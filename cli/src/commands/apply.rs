@@ -21,6 +21,7 @@ pub use octelium_files::{check, count};
 use prost::Message;
 
 use crate::{
+    access,
     lockout::{self, Forced},
     manifests::DOCUMENTS_MAX,
     output::{self, Format},
@@ -29,6 +30,7 @@ use crate::{
     rpc,
     session::Cluster,
     time::parse_span,
+    writer,
 };
 use report::{Report, Target};
 pub use selection::Selection;
@@ -106,8 +108,11 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, documents:
     let terminal = Terminal::find(arguments.selection.reads_stdin()).filter(|_| !dry_run && !arguments.lockout.yes);
     let is_previewed = terminal.is_some();
     if let Some(terminal) = terminal {
+        // Only the real change reports on access, so that it costs its time once.
+        writer::compare_access(false);
         let preview =
             exchange(cluster, ApplyRequest { dry_run: true, ..request.clone() }, &documents, &targets).await?;
+        writer::compare_access(true);
         removals::confirm(terminal, preview, &mut request)?;
     }
     let began = Instant::now();
@@ -243,7 +248,7 @@ pub(super) async fn send(cluster: &mut Cluster, request: &mut ApplyRequest) -> a
                 request.request_id = uuid::Uuid::new_v4().to_string();
                 asked += 1;
             }
-            answer => return answer,
+            answer => return answer.inspect(|response| access::keep(response.access.clone())),
         }
     }
 }

@@ -263,7 +263,8 @@ fn cells(approval: &Approval) -> Vec<String> {
 fn step(step: &Step, user: &str) -> String {
     let who = if step.group.is_empty() { user.to_owned() } else { format!("a member of {}", step.group) };
     let how = if step.require_passkey { " with a passkey" } else { "" };
-    let rule = if step.rule.is_empty() { "a rule".to_owned() } else { format!("the rule `{}`", step.rule) };
+    let noun = if octelium_api::require::is_rule_name(&step.rule) { "requirement" } else { "rule" };
+    let rule = if step.rule.is_empty() { "a rule".to_owned() } else { format!("the {noun} `{}`", step.rule) };
     let done = if step.approved_by.is_empty() { String::new() } else { format!(": approved by {}", step.approved_by) };
     format!("{who}{how}, by {rule} of {}{done}", step.policy)
 }

@@ -1,5 +1,6 @@
 //! `check`: tests settings before anybody depends on them. A node tests those of providers.
 
+mod edition;
 pub mod ingress;
 mod models;
 mod notifier;
@@ -51,6 +52,8 @@ enum Command {
         #[arg(add = ArgValueCompleter::new(names::complete))]
         name: String,
     },
+    /// Show whom a switch to edition 2 would affect, and what to edit first. Changes nothing
+    Edition,
     /// Say which Kubernetes Ingresses and routes would be served, and what to change in the others. Needs no cluster
     #[command(visible_alias = "ingresses")]
     Ingress(ingress::Arguments),
@@ -75,6 +78,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         Command::IdentityProvider { name, login } => (name, login),
         Command::Models(arguments) => return Box::pin(models::run(cluster, arguments)).await,
         Command::Notifier { name } => return Box::pin(notifier::run(cluster, name)).await,
+        Command::Edition => return Box::pin(edition::run(cluster)).await,
         Command::Ingress(arguments) => return ingress::run(arguments),
     };
     let callback = if *login && browser::is_at_hand() { Some(Callback::listen().await?) } else { None };

@@ -1,12 +1,12 @@
 //! `create`: creates a resource without a manifest.
 
 mod budget;
-mod change;
+pub mod change;
 pub mod config;
 pub mod credential;
 mod flags;
 mod identity_provider;
-mod key;
+pub mod key;
 pub mod member;
 pub mod model;
 pub mod model_service;

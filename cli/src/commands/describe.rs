@@ -62,7 +62,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
             }
         }
     }
-    let site = Site::from(cluster.settings());
+    let site = Site::of(cluster, &targets.kinds()).await?;
     if let Some(out) = &arguments.view.out {
         let form = Form { out: Some(out), headers: !arguments.view.no_headers, site: &site };
         let of_kind = |kind| (kind, Page::of(objects.iter().filter(|object| object.kind() == kind).cloned().collect()));

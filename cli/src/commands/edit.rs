@@ -23,7 +23,7 @@ use tempfile::TempPath;
 
 use super::apply::check;
 use crate::{
-    UsageError, config, diff,
+    UsageError, access, config, diff,
     exit::{self, Exit},
     kinds::{self, full_name},
     lockout, names,
@@ -169,7 +169,7 @@ async fn apply(cluster: &mut Cluster, before: &Object, after: &Document) -> anyh
             let text = format!("{} {} was changed by somebody else meanwhile", before.kind(), before.name());
             Err(error.context(text))
         }
-        other => other,
+        other => other.inspect(|response| access::keep(response.access.clone())),
     }
 }
 

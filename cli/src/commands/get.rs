@@ -130,7 +130,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     }
     let targets = arguments.targets()?;
     let kinds = targets.kinds();
-    let site = Site::from(cluster.settings());
+    let site = Site::of(cluster, &kinds).await?;
     let form = Form { out: arguments.out.as_ref(), headers: !arguments.no_headers, site: &site };
     if arguments.watch {
         return watch::run(cluster, arguments, &targets, &form).await;

@@ -30,7 +30,7 @@ const TAIL: usize = 10_000;
 pub(super) const PERIOD_TAIL: usize = 100_000;
 pub(super) const PAGE_RECORDS: usize = 1000;
 /// For a filter that an older node lacks.
-pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, model, task, date, content, --until \
+pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, key, model, task, date, content, --until \
                            or --all: upgrade it, or ask another";
 
 /// Which records, and in which form.
@@ -78,6 +78,9 @@ pub struct Filter {
     /// Only requests from this User, by name or email address. The User may have been deleted
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
+    /// Only requests with this key or other Credential, and those of its tasks. It may have been deleted
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
     /// Only calls to this model. `*` stands for any text
     #[arg(long, value_name = "PATTERN", value_parser = NonEmptyStringValueParser::new())]
     model: Option<String>,
@@ -110,6 +113,7 @@ impl Filter {
         let has_new_period = self.until.is_some() || matches!(self.since, Some(Moment::At(_)));
         has_new_period
             || self.all
+            || self.key.is_some()
             || self.model.is_some()
             || self.task.is_some()
             || self.user.as_ref().is_some_and(|user| user.contains('@'))
@@ -139,6 +143,7 @@ impl Filter {
             since,
             until_milliseconds,
             until,
+            key: self.key.as_deref().unwrap_or_default().to_lowercase(),
             model: self.model.clone().unwrap_or_default(),
             task: self.task.clone().unwrap_or_default(),
             view: if self.all { View::All } else { View::Traffic }.into(),
@@ -269,7 +274,8 @@ impl Reader {
             notes.push(format!("for older records, add --cursor {}", request.cursor));
         }
         let filter = request.filter.unwrap_or_default();
-        if !filter.user.is_empty() && filter.service.is_empty() && filter.model.is_empty() && !arguments.filter.all {
+        let is_of_caller = !filter.user.is_empty() || !filter.key.is_empty();
+        if is_of_caller && filter.service.is_empty() && filter.model.is_empty() && !arguments.filter.all {
             notes.push("this includes changes through the control API; --all adds its reads".to_owned());
         }
         Ok(Some(notes))
@@ -367,10 +373,14 @@ fn line(record: &Value, shows_id: bool) -> String {
     if let Some(rule) = common["reason"]["details"].get("policyMatch").filter(|_| common["status"] == "DENIED") {
         let names = [&rule["policy"]["policyRef"]["name"], &rule["inlinePolicy"]["name"], &rule["ruleName"]];
         let mut names: Vec<_> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
-        names.dedup_by(|rule, _| octelium_api::allow::is_field(rule));
+        // The rule of a field has that field's path in its name.
+        if names.len() > 1 && octelium_api::long_form::is_field(names[0]) {
+            names.remove(0);
+        }
         cells.push(names.join("/"));
     }
     cells.extend(record["shadow"].as_array().into_iter().flatten().map(shadow));
+    cells.extend((record["key"]["isAPIKey"] == true).then(|| format!("key {}", text(&record["key"]["name"]))));
     cells.extend(shows_id.then(|| text(&record["metadata"]["id"])));
     output::line(&cells)
 }

@@ -218,7 +218,7 @@ fn changes(checked: &RestoreBackupResponse) -> anyhow::Result<String> {
         Ok(Target { kind, name: result.name.clone(), at: None })
     };
     let targets = checked.results.iter().map(target).collect::<anyhow::Result<_>>()?;
-    let answer = ApplyResponse { results: checked.results.clone(), index: 0 };
+    let answer = ApplyResponse { results: checked.results.clone(), index: 0, access: None };
     Ok(Report::new(targets, answer, true)?.lines(output::coloured()))
 }
 

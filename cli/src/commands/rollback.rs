@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{apply::DryRun, history};
 use crate::{
+    access,
     lockout::{self, Forced},
     output::{self, Format, plain},
     session::Cluster,
@@ -39,6 +40,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     cluster.force(arguments.lockout.forced().map(|forced| Forced { dry_run, ..forced }));
     let request = RollbackRequest { id: id.clone(), dry_run, kind, name };
     let done = cluster.control(async |control| control.rollback(request.clone()).await).await?;
+    access::keep(done.access);
     done.warnings.iter().for_each(|warning| output::warning(&plain(warning)));
     let (revision, coloured) = (done.revision.unwrap_or_default(), output::coloured());
     Ok(output::result(&match arguments.out {

@@ -1,22 +1,29 @@
 //! `run`: runs a command as a task, and ends the task when the command exits.
 //!
 //! `endpoints.rs` chooses the URLs, `environment.rs` and `trust.rs` set the variables, and `agents.rs` adds what a known
-//! agent doesn't read from them.
+//! agent doesn't read from them. `resume.rs` finds the tasks whose marks it inherits.
 
 mod agents;
 mod endpoints;
 mod environment;
+mod resume;
 mod trust;
 
 use std::{ffi::OsString, io::ErrorKind, path::Path, time::Duration};
 
-use anyhow::Context;
-use octelium_api::{control::CreateTaskResponse, name};
+use anyhow::{Context, ensure};
+use octelium_api::{
+    control::{CreateTaskResponse, Task},
+    name,
+};
 use octelium_platform::SignalRelay;
 use tokio::{process::Command, time::timeout};
 
 use self::endpoints::Endpoints;
-use super::task::{self, Limits};
+use super::{
+    logs::is_unknown_field,
+    task::{self, Limits},
+};
 use crate::{
     exit::{self, Exit},
     output,
@@ -34,6 +41,10 @@ const NOT_FOUND: i32 = 127;
 pub struct Arguments {
     #[command(flatten)]
     limits: Limits,
+    /// Start with the marks of these earlier tasks, or of all that ran in this directory. An agent's own `--continue` or
+    /// `--resume` needs no flag
+    #[arg(long, value_name = "TASK", num_args = 0.., value_delimiter = ',')]
+    resume: Option<Vec<String>>,
     /// The program and its arguments
     // Without `--`, a limit after the program's name would silently be the program's argument.
     #[arg(last = true, required = true, value_name = "COMMAND")]
@@ -56,15 +67,40 @@ impl Arguments {
 /// If the task can't be started or prepared.
 pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<i32> {
     let default_name = Some(arguments.program_name()).filter(|program| name::is_plain(program)).unwrap_or_default();
-    let started = arguments.limits.start(cluster, default_name).await?;
-    let id = &started.task.as_ref().context("the server answered without a task")?.id;
-    let code = Box::pin(execute(cluster, arguments, &started)).await;
+    let earlier = Box::pin(resume::earlier_tasks(cluster, arguments)).await?;
+    let started = match arguments.limits.resume(cluster, default_name, &earlier).await {
+        // A node of 0.5.0 refuses `resumes`, which `tell_marks` reports.
+        Err(error) if is_unknown_field(&error) => arguments.limits.start(cluster, default_name).await?,
+        started => started?,
+    };
+    let task = started.task.as_ref().context("the server answered without a task")?;
+    let id = &task.id;
+    if let Err(error) = resume::note(cluster, arguments, id) {
+        output::warning(&format!("cannot note this run, so resume it with `--resume {id}`: {error:#}"));
+    }
+
+    let code = match tell_marks(arguments, task, &earlier) {
+        Ok(()) => Box::pin(execute(cluster, arguments, &started)).await,
+        Err(error) => Err(error),
+    };
     if let Err(error) = Box::pin(finish(cluster, id, &started.access_token)).await {
         output::warning(&format!(
             "the task may last until its time is over; run `octeliumctl delete task {id}`: {error:#}"
         ));
     }
     code
+}
+
+/// Fails if `--resume` has had no effect.
+fn tell_marks(arguments: &Arguments, task: &Task, earlier: &[String]) -> anyhow::Result<()> {
+    if !earlier.is_empty() && !task.has_resumed {
+        let problem = "the marks of earlier tasks don't pass on until all nodes are upgraded";
+        ensure!(arguments.resume.is_none(), problem);
+        output::warning(problem);
+    } else if task.has_resumed && !task.marks.is_empty() {
+        output::note(&format!("the task resumes earlier work, and starts with the marks {}", task.marks.join(", ")));
+    }
+    Ok(())
 }
 
 async fn execute(cluster: &Cluster, arguments: &Arguments, started: &CreateTaskResponse) -> anyhow::Result<i32> {

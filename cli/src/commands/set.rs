@@ -1,5 +1,6 @@
 //! `set` and `unset`: change single fields of a resource, and leave the others as they are.
 
+mod key;
 pub mod stored;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use octelium_api::{
     control::{ApplyRequest, Change, change},
     manifest::assignment::{self, Assignment},
 };
+use prost::Message;
 
 use super::apply::{self, DryRun, report::Target};
 use crate::{
@@ -26,6 +28,12 @@ use crate::{
 /// Each failed attempt means that another writer's has succeeded.
 const ATTEMPTS_MAX: usize = 64;
 
+#[derive(Clone, Copy)]
+enum Verb {
+    Set,
+    Unset,
+}
+
 /// What to change.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
@@ -33,7 +41,8 @@ pub struct Arguments {
     #[arg(value_name = "KIND[/NAME]", add = ArgValueCandidates::new(kinds::candidates))]
     first: String,
     /// The name, which the ClusterConfig doesn't need, and then the fields. For `set`, each is PATH=VALUE, or for a list PATH+=ITEM or
-    /// PATH-=ITEM. For `unset`, each is a PATH. A path picks an item by its name or index, as in spec.routes[/admin].upstream
+    /// PATH-=ITEM. For `unset`, each is a PATH. A path picks an item by its name or index, as in spec.routes[/admin].upstream. A key
+    /// also has the lists services, models, tools and grants, and administer=true
     #[arg(required = true, value_name = "NAME FIELD", add = ArgValueCompleter::new(names::complete))]
     rest: Vec<String>,
     #[command(flatten)]
@@ -74,7 +83,7 @@ impl Arguments {
 /// # Errors
 /// If there is no such resource, field or item, a value doesn't fit, or the server refuses.
 pub(crate) async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    run(cluster, arguments, Assignment::parse).await
+    run(cluster, arguments, Verb::Set).await
 }
 
 /// Removes the fields as one change, and prints the difference.
@@ -82,21 +91,28 @@ pub(crate) async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 /// # Errors
 /// As [`set`].
 pub(crate) async fn unset(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    run(cluster, arguments, Assignment::unset).await
+    run(cluster, arguments, Verb::Unset).await
 }
 
-async fn run(
-    cluster: &mut Cluster,
-    arguments: &Arguments,
-    parse: fn(Kind, &str) -> Result<Assignment, assignment::Error>,
-) -> anyhow::Result<()> {
+async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let ((kind, name), fields) = arguments.resource()?;
     let usage = |error: assignment::Error| UsageError(error.to_string());
-    let assignments = fields.iter().map(|field| parse(kind, field)).collect::<Result<Vec<_>, _>>().map_err(usage)?;
+    let mut assignments = Vec::new();
+    let mut edits = Vec::new();
+    for field in fields {
+        let edit = if kind == Kind::Credential { key::Edit::parse(verb, field)? } else { None };
+        match (edit, verb) {
+            (Some(edit), _) => edits.push(edit),
+            (None, Verb::Set) => assignments.push(Assignment::parse(kind, field).map_err(usage)?),
+            (None, Verb::Unset) => assignments.push(Assignment::unset(kind, field).map_err(usage)?),
+        }
+    }
+
     let dry_run = arguments.dry_run.is_set();
     cluster.force(arguments.lockout.forced().map(|forced| Forced { dry_run, ..forced }));
     let mut backoff = Backoff::jittered(Duration::from_millis(20), Duration::from_millis(500));
     let mut attempts = 0;
+    let mut edited = None;
     let report = loop {
         attempts += 1;
         let stored = match cluster.call(async |channel| stored::get(channel, kind, &name).await).await {
@@ -104,9 +120,16 @@ async fn run(
             Err(error) => return Err(names::with_hint(cluster, kind, &name, error).await),
         };
         let before = kind.decode(&stored)?;
+        let mut changed = assignment::apply(kind, &stored, &assignments).map_err(usage)?;
+        if !edits.is_empty() {
+            let key = Box::pin(key::Edited::new(cluster, &changed, &edits)).await?;
+            changed = key.key().encode_to_vec();
+            edited = Some(key);
+        }
+
         let change = Change {
             kind: kind.name().to_owned(),
-            change: Some(change::Change::Put(assignment::apply(kind, &stored, &assignments).map_err(usage)?)),
+            change: Some(change::Change::Put(changed)),
             expected_version: before.resource_version().to_owned(),
         };
         let mut request = ApplyRequest { dry_run, changes: vec![change], ..ApplyRequest::default() };
@@ -118,10 +141,15 @@ async fn run(
             Err(error) => return Err(apply::explain(error, &[], &targets, false)),
         }
     };
-    Ok(output::result(&match arguments.out {
+
+    output::result(&match arguments.out {
         Some(format) => report.document(format)?,
         None => report.lines(output::coloured()),
-    })?)
+    })?;
+    if let Some(edited) = edited {
+        Box::pin(edited.report(cluster, &name, &edits, dry_run)).await;
+    }
+    Ok(())
 }
 
 /// Whether another change came between reading and writing.

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use octelium_api::{
+    compose::key::{scope_in_words, services_in_words},
     manifest,
     user::{GetStatusRequest, GetStatusResponse},
 };
@@ -78,6 +79,7 @@ fn lines(status: GetStatusResponse, domain: &str) -> String {
         (Some(credential), Some(end)) => format!("{end}, with the Credential {}", credential.name),
         _ => String::new(),
     };
+    let key = session_status.key.as_ref();
     let rows = [
         ("Domain", domain),
         ("User", with(user_metadata.name, user_spec.r#type().as_str_name(), "TYPE_UNKNOWN")),
@@ -85,6 +87,8 @@ fn lines(status: GetStatusResponse, domain: &str) -> String {
         ("Session", with(session_metadata.name, session_status.r#type().as_str_name(), "UNKNOWN")),
         ("Connected", connected.to_owned()),
         ("Until", ends),
+        ("Key scope", key.map(scope_in_words).unwrap_or_default()),
+        ("Grants", key.map(|key| services_in_words(&key.grants)).unwrap_or_default()),
     ];
     rows.iter()
         .filter(|(_, value)| !value.is_empty())

@@ -80,10 +80,10 @@ keyspace! {
     };
     /// The table of models that an operator has loaded.
     PRICES = "prices", Backup, Added { level: Level::CATALOG, bound: "one, of 4 MiB", expiry: "by `reset prices`" };
-    /// Files and batches at providers, by their owners.
+    /// Files and batches at providers, by their owners, and each owner's tables of marks and costs in the same form.
     STORED = "stored-object/", Backup, Added {
         level: Level::OWNERS,
-        bound: "2 MiB for each User, and 64 MiB in all",
+        bound: "2 MiB for each User, and 64 MiB in all; beside that, 512 KiB of tables for each User",
         expiry: "by the leader: with the file, 30 days after a batch began, or within 7 days of its User or Service",
     };
 

@@ -10,6 +10,9 @@
 {{- end }}
 {{- $any := ternary "[::]" "0.0.0.0" $ipv6 }}
 domain: {{ .Values.domain | quote }}
+{{- with .Values.edition }}
+edition: {{ . | quote }}
+{{- end }}
 dataDir: /var/lib/octelium/data
 listen: "https://{{ $any }}:8443{{ if $service.proxyProtocol }}?proxyProtocol=true{{ end }}
   {{- if $service.httpPort }},http://{{ $any }}:8080?redirect=true{{ if $service.proxyProtocol }}&proxyProtocol=true{{ end }}{{ end }}"

@@ -15,6 +15,7 @@ pub(crate) mod random;
 pub(crate) mod rejection;
 pub(crate) mod revision;
 pub(crate) mod rights;
+pub(crate) mod rules;
 pub(crate) mod signing_secret;
 pub(crate) mod store;
 pub(crate) mod upgrade;

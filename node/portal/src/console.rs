@@ -48,6 +48,7 @@ use url::form_urlencoded;
 
 use self::{
     api::{Api, Failure, Method, Need},
+    editor::access::AccessChanges,
     form::Form,
     frame::{Note, Surroundings},
 };
@@ -69,6 +70,8 @@ pub(crate) struct Console {
     now_unix: i64,
     surroundings: Surroundings,
     notes: Mutex<Vec<Note>>,
+    /// Who gains or loses access by the change that the page is about.
+    access: Mutex<Option<AccessChanges>>,
 }
 
 impl Console {

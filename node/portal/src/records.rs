@@ -180,6 +180,7 @@ impl Row {
             cost.as_deref().unwrap_or_default(),
             task.as_deref().unwrap_or_default(),
         ];
+        let key = (record["key"]["isAPIKey"] == true).then(|| format!("key {}", text(&record["key"]["name"])));
         let agent = text(&http["request"]["userAgent"]);
         let program = if agent.is_empty() { String::new() } else { words::program(agent) };
         let service = Some(text(&common["serviceRef"]["name"])).filter(|name| !name.is_empty());
@@ -202,7 +203,7 @@ impl Row {
             },
             service: cut(service.map_or(text(&record["host"]), words::service), 100),
             user: text(&common["userRef"]["name"]).to_owned(),
-            client: joined(&[text(&record["clientAddress"]), &program]),
+            client: joined(&[&key.unwrap_or_default(), text(&record["clientAddress"]), &program]),
             duration: why::call::duration((ended - started).num_microseconds().unwrap_or_default().unsigned_abs()),
         })
     }

@@ -1,6 +1,18 @@
 //! Names, times and numbers as people read them.
 
 use octelium_actors::sessions::SessionEntry;
+use octelium_api::{
+    compose::key::{scope_in_words, services_in_words},
+    user::KeyAccess,
+};
+
+/// A key's scope and grants, in one line.
+pub fn key_access(key: &KeyAccess) -> String {
+    match key.grants.as_slice() {
+        [] => scope_in_words(key),
+        grants => format!("{} · granted {}", scope_in_words(key), services_in_words(grants)),
+    }
+}
 
 /// The User's address, or else their name. A display name would be the provider's word, and could imitate anyone.
 pub fn person(session: &SessionEntry) -> String {

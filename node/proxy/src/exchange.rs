@@ -241,6 +241,8 @@ pub struct Outcome {
     pub(crate) shadows: Option<Rc<Shadows>>,
     /// For a call of the control API: what it does with recorded content.
     pub content_access: Option<Box<ContentAccess>>,
+    /// The Session of a genuine token that was refused, only so that the record names its key.
+    pub(crate) refused_session: Option<Arc<SessionEntry>>,
     /// The task that it has started.
     pub started_task: Option<Arc<SessionEntry>>,
     pub(crate) refused_request: Option<Box<RefusedRequest>>,

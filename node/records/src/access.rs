@@ -209,6 +209,15 @@ impl Store {
         Coverage { oldest: oldest.filter(|oldest| *oldest < i64::MAX), evicted }
     }
 
+    /// The end of the newest record that no search by key can find.
+    pub fn keyless_until(&self) -> Option<i64> {
+        let end = |segment: &Arc<Segment>| {
+            let state = segment.state.lock();
+            (matches!(state.stage, segment::Stage::Closed) && !state.summary.names_keys).then_some(state.summary.last)
+        };
+        self.segments().iter().filter_map(end).max()
+    }
+
     /// The closed files, oldest first.
     pub fn closed_files(&self) -> Vec<ClosedFile> {
         let closed = |segment: &Arc<Segment>| {

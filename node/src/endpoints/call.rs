@@ -14,7 +14,7 @@ use std::{net::IpAddr, rc::Rc, sync::Arc};
 
 use http::{HeaderName, HeaderValue, header};
 use octelium_actors::{
-    access::{ANONYMOUS, AccessDecision, Reason},
+    access::{ANONYMOUS, AccessDecision, Reason, is_administrative},
     sessions::{Gate, SessionEntry},
 };
 use octelium_control::{Caller, login::CallingToken, tasks::Admission};
@@ -205,7 +205,8 @@ impl<'a> Call<'a> {
                     || matches!(self.entrance, Entrance::Api(_)) && control.admits_own_records(session, call)
             };
             if rejection.code != Code::Denied || !exchange.session().is_some_and(is_admitted) {
-                return Err(Refusal { status: status_of(exchange, &rejection), rejection });
+                let needs_roles = admission == Admission::AsUsual && is_administrative(name.package);
+                return Err(Refusal { status: status_of(exchange, &rejection, needs_roles), rejection });
             }
             exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::PerResource });
         }
@@ -249,11 +250,22 @@ impl<'a> Call<'a> {
     }
 }
 
+/// What about the caller itself has led to the denial.
+fn cause_of_denial(exchange: &Exchange, needs_roles: bool) -> Option<String> {
+    let session = exchange.session()?;
+    match exchange.outcome.decision.as_ref()?.reason {
+        Reason::Gate(Gate::Limit(_)) => Some("a key with a scope can't call this method; log in instead".to_owned()),
+        Reason::PolicyMatch { .. } => None,
+        // With roles, the only cause is that its team is suspended.
+        _ => session.principal.why_no_roles().filter(|_| needs_roles || session.principal.has_roles()),
+    }
+}
+
 /// What a caller is told who has no valid Session, or whom a gate or a policy has refused.
-fn status_of(exchange: &Exchange, rejection: &Rejection) -> Status {
+fn status_of(exchange: &Exchange, rejection: &Rejection, needs_roles: bool) -> Status {
     exchange.outcome.decision.as_ref().and_then(owed::status).unwrap_or_else(|| match rejection.code {
         Code::Denied => {
-            let cause = exchange.session().and_then(|session| session.principal.why_no_roles());
+            let cause = cause_of_denial(exchange, needs_roles);
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             Status::permission_denied(format!("a policy does not allow this (decision {}){cause}", exchange.request.id))
         }

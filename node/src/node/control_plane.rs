@@ -75,8 +75,9 @@ pub(crate) async fn start(
     let Replicated { replica, server, views, has_caught_up, .. } = replicated;
     let control =
         Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url, hooks);
-    let root_token =
-        control.bootstrap(certificates::authority::generate(&config.domain, config.ca_constraint)?).await?;
+    let authority = certificates::authority::generate(&config.domain, config.ca_constraint)?;
+    let root_token = control.bootstrap(config.edition.unwrap_or_default(), authority).await?;
+    warn_of_other_edition(config, &control);
     let is_new_cluster = root_token.is_some();
     let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
     let membership = match entering.take() {
@@ -177,6 +178,16 @@ pub(crate) async fn start(
         conversations,
         content,
     })
+}
+
+fn warn_of_other_edition(config: &Config, control: &Control) {
+    let stored = octelium_actors::login::edition(&control.watch().borrow());
+    if let Some(wanted) = config.edition.filter(|wanted| *wanted != stored) {
+        let advice = if wanted.follows(stored) { "; `octeliumctl check edition` shows how to switch" } else { "" };
+        tracing::warn!(
+            "the cluster stays in edition {stored}: the setting `edition: {wanted}` is only for a new one{advice}"
+        );
+    }
 }
 
 fn hooks(

@@ -21,6 +21,7 @@ use octelium_api::{
     },
     control::{ApplyRequest, ApplyResponse},
     core::{self, Credential, GenerateCredentialTokenRequest, Session, credential_token},
+    level::{self, Level},
     meta::{GetOptions, ObjectReference},
     rpc::BytesCodec,
     status::{self, BadRequest},
@@ -45,6 +46,7 @@ pub struct Shows(Option<MetadataValue<Ascii>>);
 
 impl Interceptor for Shows {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().entry(level::OF_CLIENT).unwrap().or_insert(Level::CURRENT.0.into());
         if let Some(token) = &self.0 {
             request.metadata_mut().insert("x-octelium-auth", token.clone());
         }

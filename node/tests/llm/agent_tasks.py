@@ -1,6 +1,7 @@
 """Coding agents in the tasks of a person without administrative rights, over TLS with a private CA. `agents/run` runs this."""
 
 import json
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -32,7 +33,11 @@ class Tasks(GatewayCase):
         cls.addClassCleanup(cls.enterClassContext(subprocess.Popen(command, stdout=output, stderr=output)).terminate)
         until("the bridge", lambda: ":9000" in log.read_text())
         tools = {"mode": "MCP", "upstream": "http://127.0.0.1:9000/mcp", "allow": {"users": ["ann", "caller"]}}
-        cls.gateway.apply([resource("User", "ann", {"type": "HUMAN"}), resource("Service", "tools", tools)])
+        tools["require"] = [
+            {"when": 'ctx.request.mcp.tool == "note"', "mark": "private"},
+            {"when": 'ctx.request.mcp.tool == "echo"', "marked": ["private"], "approval": {"group": "leads"}},
+        ]
+        cls.gateway.apply([resource("Group", "leads", {}), resource("User", "ann", {"type": "HUMAN"}), resource("Service", "tools", tools)])
         credential = json.loads(cls.gateway.control("create", "credential", "ann", "--user", "ann", "-o", "json"))
         cls.person = {"OCTELIUM_HOME": str(cls.gateway.home / "ann")}
         command = [cls.control, "login", "--domain", DOMAIN, "--ca-file", cls.gateway.home / "data/ca.pem", "--auth-token", "-"]
@@ -97,6 +102,39 @@ class Tasks(GatewayCase):
 
     def test_claude_code(self) -> None:
         self.use_a_tool(self.claude_code("other", "5", GPT), "echo", LOAD_TOOL)
+
+    def needs_approval(self, agent: Agent, command: list[str | Path], *steps: Step) -> bool:
+        """Whether a new task with these steps asks for one."""
+        self.tell(self.start(agent, "turn", [], command), Task(list(steps)), 0)
+        return "APPROVAL_REQUIRED" in subprocess.check_output([self.control, "describe", "task", "turn"], env=self.person, text=True)
+
+    def wrapped(self, agent: Agent, command: list[str | Path]) -> list[str | Path]:
+        """A script that hides the command's flags from `run`."""
+        script = agent.home / "work.sh"
+        script.write_text(shlex.join(map(str, command)))
+        return ["sh", script]
+
+    def test_resumed_claude_code_still_needs_its_approval(self) -> None:
+        agent = self.install(ClaudeCode)
+        server = {"type": "http", "url": MCP_URL, "headers": {"Authorization": "Bearer ${GW_KEY}"}}
+        agent.configure(".claude.json", {"mcpServers": {"tools": server}})
+        command = [*agent.prepare(SONNET), "--allowedTools", "mcp__tools"]
+        load = Step("ToolSearch", {"query": "select:mcp__tools__note,mcp__tools__echo"})
+        send = [load, Step("echo", {})]
+        self.assertFalse(self.needs_approval(agent, command, *send, Step("note", {})))
+        self.assertTrue(self.needs_approval(agent, self.wrapped(agent, [*command, "--continue"]), *send))
+        # A fork has a new session ID, so only `run` can tell.
+        self.assertTrue(self.needs_approval(agent, [*command, "--continue", "--fork-session"], *send))
+        self.assertFalse(self.needs_approval(agent, command, *send))
+
+    def test_resumed_codex_still_needs_its_approval(self) -> None:
+        agent = self.install(Codex)
+        server = f'mcp_servers.tools={{url="{MCP_URL}",bearer_token_env_var="GW_KEY",default_tools_approval_mode="approve"}}'
+        program, *arguments = agent.prepare(GPT)
+        command = [program, "-c", server, *arguments]
+        send = Step("echo", {})
+        self.assertFalse(self.needs_approval(agent, self.wrapped(agent, command), send, Step("note", {})))
+        self.assertTrue(self.needs_approval(agent, self.wrapped(agent, [*command, "resume", "--last", "-"]), send))
 
     def test_codex_with_the_settings_for_a_key(self) -> None:
         agent = self.install(Codex)

@@ -3,6 +3,9 @@
 //! The text is the provider's prefix, a hyphen, and base64url of AES-256-GCM-SIV of `home (2) | the rest, packed`. That cipher
 //! tolerates a fixed nonce (RFC 8452 §9), so equal IDs give equal texts. OpenAI's IDs stay within 64 characters, where clients
 //! cut them off. That leaves no room for flags, so these are the nonce, and opening tries each.
+//! An ID with a [`Stamp`] looks the same, and has other keys.
+
+mod stamped;
 
 use std::sync::Arc;
 
@@ -17,12 +20,14 @@ use base64::{
 use octelium_consensus::{SealingKey, state::keyspace::OWNER_KEYS};
 use uuid::Uuid;
 
+pub use self::stamped::Stamp;
+use self::stamped::StampKey;
 use crate::seal;
 
 /// Stands before what has no prefix of its own.
 const NO_PREFIX: &str = "id_";
 const PREFIX_LETTERS_MAX: usize = 12;
-/// No sealed text is shorter.
+/// No sealed text of a real ID is shorter.
 pub const CHARS_MIN: usize = 27;
 /// Longer texts aren't packed as hexadecimal, which spares large content a second decryption.
 const HEX_DIGITS_MAX: usize = 128;
@@ -52,10 +57,16 @@ pub struct Opened {
     pub raw: String,
     /// Whether it is a response that builds on one without an owner.
     pub is_inherited: bool,
+    pub stamp: Stamp,
 }
 
 /// The cluster's keys for owned IDs. The oldest seals. There are several only after a restore into another cluster.
-pub struct OwnerKeys(Vec<LessSafeKey>);
+pub struct OwnerKeys(Vec<Key>);
+
+struct Key {
+    plain: LessSafeKey,
+    stamped: StampKey,
+}
 
 impl OwnerKeys {
     /// Opens them among the cluster's `keys`, which are sorted by name. `None` if there is none.
@@ -65,12 +76,18 @@ impl OwnerKeys {
         (!opened.is_empty()).then_some(Self(opened))
     }
 
-    pub fn seal(&self, owner: &str, home: Home, raw: &str, is_inherited: bool) -> String {
+    pub fn seal(&self, owner: &str, stamp: &Stamp, home: Home, raw: &str, is_inherited: bool) -> String {
         let (prefix, rest) = split(raw).filter(|(prefix, _)| *prefix != NO_PREFIX).unwrap_or((NO_PREFIX, raw));
+        if *stamp != Stamp::default() {
+            let bytes = self.0[0].stamped.seal(&[prefix, owner].concat(), stamp, home, rest, is_inherited);
+            return [prefix, "-", &URL_SAFE_NO_PAD.encode(bytes)].concat();
+        }
+
         let mut bytes = Vec::with_capacity(rest.len() + 20);
         bytes.extend(home.0.to_be_bytes());
         let is_hex = pack(rest, &mut bytes);
         self.0[0]
+            .plain
             .seal_in_place_append_tag(nonce(is_hex, is_inherited), Aad::from([prefix, owner].concat()), &mut bytes)
             .expect("the text is far below the cipher's limit");
         [prefix, "-", &URL_SAFE_NO_PAD.encode(bytes)].concat()
@@ -84,12 +101,15 @@ impl OwnerKeys {
             let mut bytes = (!is_hex || sealed.len() <= HEX_DIGITS_MAX).then(|| sealed.clone())?;
             let plain = key.open_in_place(nonce(is_hex, is_inherited), Aad::from(&binding), &mut bytes).ok()?;
             let (home, packed) = plain.split_first_chunk()?;
-            let mut raw = unpack(packed, is_hex)?;
-            raw.insert_str(0, if prefix == NO_PREFIX { "" } else { prefix });
-            Some(Opened { home: Home(u16::from_be_bytes(*home)), raw, is_inherited })
+            let raw = unpack(packed, is_hex)?;
+            Some(Opened { home: Home(u16::from_be_bytes(*home)), raw, is_inherited, stamp: Stamp::default() })
         };
         let flags = [(true, false), (false, false), (true, true), (false, true)];
-        self.0.iter().find_map(|key| flags.into_iter().find_map(|flags| attempt(key, flags)))
+        let plain = |key: &Key| flags.into_iter().find_map(|flags| attempt(&key.plain, flags));
+
+        let mut opened = self.0.iter().find_map(|key| plain(key).or_else(|| key.stamped.open(&binding, &sealed)))?;
+        opened.raw.insert_str(0, if prefix == NO_PREFIX { "" } else { prefix });
+        Some(opened)
     }
 }
 
@@ -104,8 +124,9 @@ pub fn split(text: &str) -> Option<(&str, &str)> {
     (letters > 0 && matches!(text.as_bytes().get(letters), Some(b'_' | b'-'))).then(|| text.split_at(letters + 1))
 }
 
-fn cipher(key: &[u8]) -> Option<LessSafeKey> {
-    UnboundKey::new(&AES_256_GCM_SIV, key).ok().map(LessSafeKey::new)
+fn cipher(key: &[u8]) -> Option<Key> {
+    let plain = LessSafeKey::new(UnboundKey::new(&AES_256_GCM_SIV, key).ok()?);
+    Some(Key { plain, stamped: StampKey::derive(key)? })
 }
 
 fn nonce(is_hex: bool, is_inherited: bool) -> Nonce {
@@ -152,32 +173,38 @@ mod tests {
         OwnerKeys(seeds.iter().map(|seed| cipher(&[*seed; 32]).unwrap()).collect())
     }
 
+    fn stamps() -> [Stamp; 2] {
+        [Stamp::default(), Stamp::new(&["key".to_owned(), "task".to_owned()], 9)]
+    }
+
     #[test]
     fn any_id_comes_back_and_usual_ones_stay_within_64_characters() {
         let uuid = "5921836d-9017-4920-b18f-699266cb9d4a";
         let others = ["", "a_", "id_1", "rs_-x", "rs_AB", "YQ==", "YR==", "YQ=", "a+b/", "ü\"\n"];
         for raw in [RESPONSE, uuid, "file-6F2ksmvXxt4VdoqmHRw6kL"].into_iter().chain(others) {
-            for is_inherited in [false, true] {
-                let text = keys(&[1]).seal("ann", Home(7), raw, is_inherited);
+            for (stamp, is_inherited) in stamps().into_iter().flat_map(|it| [(it.clone(), false), (it, true)]) {
+                let text = keys(&[1]).seal("ann", &stamp, Home(7), raw, is_inherited);
                 assert!(is_owned(&text) && (CHARS_MIN..=64).contains(&text.len()), "{text}");
                 assert_eq!(
                     keys(&[2, 1]).open("ann", &text),
-                    Some(Opened { home: Home(7), raw: raw.into(), is_inherited })
+                    Some(Opened { home: Home(7), raw: raw.into(), is_inherited, stamp })
                 );
             }
         }
-        assert!(keys(&[1]).seal("ann", Home(7), &"gAA_".repeat(1000), false).len() < 4032);
+        assert!(keys(&[1]).seal("ann", &Stamp::default(), Home(7), &"gAA_".repeat(1000), false).len() < 4032);
     }
 
     #[test]
     fn an_id_opens_only_unchanged_and_for_its_owner() {
         let keys = keys(&[1]);
-        let text = keys.seal("ann", Home(7), RESPONSE, false);
-        assert_eq!(text, keys.seal("ann", Home(7), RESPONSE, false));
-        assert_eq!(keys.open("bob", &text), None);
-        for at in 0..text.len() {
-            let changed = [&text[..at], if &text[at..=at] == "a" { "b" } else { "a" }, &text[at + 1..]].concat();
-            assert_eq!((keys.open("ann", &changed), keys.open("ann", &text[..at])), (None, None));
+        for stamp in stamps() {
+            let text = keys.seal("ann", &stamp, Home(7), RESPONSE, false);
+            assert_eq!(text, keys.seal("ann", &stamp, Home(7), RESPONSE, false));
+            assert_eq!(keys.open("bob", &text), None);
+            for at in 0..text.len() {
+                let changed = [&text[..at], if &text[at..=at] == "a" { "b" } else { "a" }, &text[at + 1..]].concat();
+                assert_eq!((keys.open("ann", &changed), keys.open("ann", &text[..at])), (None, None));
+            }
         }
     }
 

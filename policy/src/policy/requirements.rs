@@ -78,6 +78,7 @@ pub(super) fn rule(
         mark: (!mark.is_empty()).then(|| mark.as_str().into()),
         condition,
         source: Box::new(written(source)),
+        requirement: Some(Box::new(requirement.clone())),
     }
 }
 

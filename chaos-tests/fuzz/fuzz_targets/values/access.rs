@@ -15,7 +15,7 @@ use octelium_api::user::approval::Call;
 use octelium_consensus::SealingKey;
 use octelium_http::client::Destinations;
 use octelium_tokens::{
-    owned::{self, Home, Opened, OwnerKeys},
+    owned::{self, Home, Opened, OwnerKeys, Stamp},
     seal,
 };
 use octelium_tunnel::proxy::is_exempt;
@@ -52,10 +52,12 @@ pub fn owned_id(raw: &str, owner: &str) {
         OwnerKeys::new(&[(name.to_owned(), sealed)], &sealing).expect("the key was sealed just now")
     });
     assert_eq!(KEYS.open("nobody", raw), None);
-    let text = KEYS.seal("ann", Home(7), raw, false);
-    assert!(owned::is_owned(&text) && text.len() >= owned::CHARS_MIN, "{text}");
-    let opened = Opened { home: Home(7), raw: raw.to_owned(), is_inherited: false };
-    assert_eq!(KEYS.open(owner, &text), (owner == "ann").then_some(opened));
+    for stamp in [Stamp::default(), Stamp::new(&[owner.to_owned(), raw.to_owned()], 1)] {
+        let text = KEYS.seal("ann", &stamp, Home(7), raw, false);
+        assert!(owned::is_owned(&text) && text.len() >= owned::CHARS_MIN, "{text}");
+        let opened = Opened { home: Home(7), raw: raw.to_owned(), is_inherited: false, stamp };
+        assert_eq!(KEYS.open(owner, &text), (owner == "ann").then_some(opened));
+    }
 }
 
 /// A team's list opens this machine only at a port that it names. In `NO_PROXY`, case doesn't count and each entry stands alone.

@@ -235,7 +235,12 @@ mod tests {
             result("Secret", "key", Operation::Updated, secret().encode(), secret().encode()),
             result("Group", "team", Operation::Unchanged, Vec::new(), Vec::new()),
         ];
-        Report::new(documents.iter().map(Target::from).collect(), ApplyResponse { results, index: 7 }, dry_run).unwrap()
+        Report::new(
+            documents.iter().map(Target::from).collect(),
+            ApplyResponse { results, index: 7, access: None },
+            dry_run,
+        )
+        .unwrap()
     }
 
     #[test]

@@ -16,13 +16,15 @@ use crate::{
     commands::apply::ANSWER_BYTES_MAX,
     output,
     period::{self, Moment},
+    rpc,
     session::Cluster,
     table::{self, Layout},
     targets::{self, Namespace},
 };
 
 const WHO_CAN: &str = "\
-ACCESS is `always`, or `if` with what else must be true. THROUGH names the key, Device or Group that it takes.";
+ACCESS is `always`, a limit such as `read-only`, or `if` with what else must be true.
+THROUGH names the key, Device or Group that it takes.";
 
 const REVIEW: &str = "\
 The table shortens long cells. `-o wide` has them whole, with log-ins and keys. CSV and JSON also name every Service.";
@@ -49,6 +51,9 @@ enum Action {
         /// The name of the Service
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         service: String,
+        /// Only those who can call this model, under any of its names
+        #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        model: Option<String>,
         #[command(flatten)]
         namespace: Namespace,
     },
@@ -66,6 +71,9 @@ pub struct Review {
     /// Only this Service
     #[arg(long, value_name = "NAME", value_parser = targets::service_name)]
     service: Option<String>,
+    /// Only those who can call this model, under any of its names
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    model: Option<String>,
     /// Only this team's Services, shares and roles
     #[arg(long, value_name = "NAME")]
     team: Option<String>,
@@ -101,12 +109,12 @@ struct Table {
 /// # Errors
 /// If the server refuses.
 pub(crate) async fn who_can(cluster: &mut Cluster, arguments: &WhoCan) -> anyhow::Result<()> {
-    let service = match &arguments.action {
-        Action::Call { service, namespace } => namespace.service(service)?,
-        Action::Administer => API_SERVICE.to_owned(),
+    let (service, model) = match &arguments.action {
+        Action::Call { service, model, namespace } => (namespace.service(service)?, model.clone().unwrap_or_default()),
+        Action::Administer => (API_SERVICE.to_owned(), String::new()),
     };
     let table = Table { columns: &["Who", "Through", "Rule", "Access"], rows: short_rows, shortened: &[] };
-    print(cluster, ListAccessRequest { service, ..ListAccessRequest::default() }, arguments.out, table).await
+    print(cluster, ListAccessRequest { service, model, ..ListAccessRequest::default() }, arguments.out, table).await
 }
 
 /// Prints the review.
@@ -114,8 +122,8 @@ pub(crate) async fn who_can(cluster: &mut Cluster, arguments: &WhoCan) -> anyhow
 /// # Errors
 /// If the server refuses.
 pub(crate) async fn run(cluster: &mut Cluster, arguments: &Review) -> anyhow::Result<()> {
-    let [user, service, team] =
-        [&arguments.user, &arguments.service, &arguments.team].map(|it| it.clone().unwrap_or_default());
+    let [user, service, team, model] = [&arguments.user, &arguments.service, &arguments.team, &arguments.model]
+        .map(|it| it.clone().unwrap_or_default());
     let table = match arguments.out {
         Format::Wide => Table {
             columns: &["Who", "Last log-in", "Keys", "Services", "Last use", "Through", "Rule", "Access"],
@@ -133,7 +141,8 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Review) -> anyhow::Re
         return Err(UsageError("--unused takes a time in the past".into()).into());
     }
     let unused_since = arguments.unused.map(|since| since.at(now).into());
-    let request = ListAccessRequest { user, service, team, with_last_uses: true, unused_since, ..Default::default() };
+    let request =
+        ListAccessRequest { user, service, team, model, with_last_uses: true, unused_since, ..Default::default() };
     print(cluster, request, arguments.out, table).await
 }
 
@@ -191,6 +200,12 @@ fn tell_period(request: &ListAccessRequest, page: &ListAccessResponse) -> anyhow
     Ok(())
 }
 
+/// Whether a node of 0.5.0 has refused `ListAccessRequest.model`.
+fn lacks_model_filter(error: &anyhow::Error) -> bool {
+    let refusal = "ListAccessRequest: this server does not know field number 8;";
+    error.downcast_ref::<rpc::Error>().is_some_and(|error| error.message().contains(refusal))
+}
+
 /// Prints each page as it comes, since a whole review can have millions of rows.
 async fn print(
     cluster: &mut Cluster,
@@ -209,6 +224,9 @@ async fn print(
             control.clone().max_decoding_message_size(ANSWER_BYTES_MAX).list_access(request.clone()).await
         });
         let page = Box::pin(page).await;
+        if page.as_ref().is_err_and(lacks_model_filter) {
+            bail!("this node can't review by model; upgrade it, or leave out --model");
+        }
         let page = if is_empty { page? } else { page.context("the list above is incomplete")? };
         if request.with_last_uses {
             tell_period(&request, &page)?;

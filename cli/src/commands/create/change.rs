@@ -11,7 +11,7 @@ use octelium_api::{
 use serde_json::{Value, json};
 
 use crate::{
-    UsageError,
+    UsageError, access,
     commands::{
         apply::{DryRun, prune},
         set,
@@ -181,7 +181,8 @@ pub(crate) async fn send(
     let request_id = uuid::Uuid::new_v4().to_string();
     let request = ApplyRequest { request_id, dry_run, changes, ..ApplyRequest::default() };
     let response = Box::pin(cluster.control(async |control| control.apply(request.clone()).await)).await;
-    let results = response.map_err(with_flags)?.results;
+    let control::ApplyResponse { results, access, .. } = response.map_err(with_flags)?;
+    access::keep(access);
     results.iter().flat_map(|result| &result.warnings).for_each(|warning| output::warning(warning));
     Ok(results)
 }

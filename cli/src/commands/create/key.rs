@@ -1,6 +1,7 @@
 //! `create key`: an API key, which is a Credential of type API_KEY.
 
 mod grant;
+pub mod trial;
 
 use std::time::{Duration, SystemTime};
 
@@ -8,29 +9,31 @@ use anyhow::{Context, bail};
 use clap::{ArgGroup, builder::NonEmptyStringValueParser};
 use octelium_api::{
     Kind, Object, compose,
-    control::Change,
+    control::{ApplyRequest, Change},
     core::{
         Credential, GenerateCredentialTokenRequest,
         budget::{self, spec::r#for},
         credential::{Spec, spec},
         credential_token,
     },
+    edition::Edition,
     meta::{GetOptions, ObjectReference},
-    name,
+    name, scope,
 };
 use prost::Message;
 use prost_types::Timestamp;
 use serde_json::json;
-use tonic::{Request, metadata::MetadataValue};
+use tonic::{Code, Request, metadata::MetadataValue};
 
-use super::{change, named};
+use self::trial::Trial;
+use super::{change, model_service::serves_models, named};
 use crate::{
     UsageError, budgets,
     exit::{self, Exit},
     keys, names,
     output::{self, Format, plain},
     period,
-    rpc::perhaps_done,
+    rpc::{self, perhaps_done},
     session::Cluster,
     time::parse_span,
 };
@@ -39,22 +42,29 @@ use crate::{
 const DAYS_MAX: u64 = 730;
 
 const HELP: &str = "\
-Without --user, the key gets a new User of the same name, which is deleted with it. A key can do what its User can, unless you
-pass --model, --service, --team or --without-roles. The key alone goes to stdout, and is shown only once.";
+--service, --model and --tool are the key's scope, which `set key` changes later. Without --user, the key gets a new User of the
+same name, which is deleted with it, and is granted its Services. With --user, the scope only narrows what that User can do, but
+edition 1 grants a single Service too. The key alone goes to stdout, and is shown only once.";
 
 /// The key to create or to rotate.
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
-#[command(group(ArgGroup::new("purpose").required(true).multiple(true).args(["model", "service", "group", "user", "rotate"])))]
+#[command(group(ArgGroup::new("purpose").required(true).multiple(true).args(["model", "service", "tool", "group", "user", "rotate"])))]
 pub struct Arguments {
     /// The name of the key. That of a team's key ends with .TEAM
     name: String,
-    /// Let the key call this model and nothing else. The name may end with `*`. Repeatable, or separated by commas
-    #[arg(long, value_delimiter = ',', value_parser = parse_model)]
+    /// Limit the key to this model. The name may end with `*`. Repeatable, or separated by commas
+    #[arg(long, value_delimiter = ',', value_parser = parse_name)]
     model: Vec<String>,
-    /// Let the key call this Service and no other. Default with --model: the one that serves the model
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
-    service: Option<String>,
+    /// Limit the key to this Service. Repeatable, or separated by commas. Default with --model or --tool: the one that serves it
+    #[arg(long, value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    service: Vec<String>,
+    /// Limit the key to this MCP tool. The name may end with `*`. Repeatable, or separated by commas
+    #[arg(long, value_delimiter = ',', value_parser = parse_name, conflicts_with_all = ["rotate", "overlap"])]
+    tool: Vec<String>,
+    /// Give the key its User's roles in the cluster and in teams
+    #[arg(long, conflicts_with_all = ["rotate", "overlap", "without_roles"])]
+    administer: bool,
     /// Put the key's new User into this Group. Repeatable, or separated by commas
     #[arg(long, value_delimiter = ',', conflicts_with = "user")]
     group: Vec<String>,
@@ -67,8 +77,8 @@ pub struct Arguments {
     /// Expire at this time, such as 2030-03-01 (at 00:00 UTC) or 2030-03-01T18:00:00+01:00
     #[arg(long, value_parser = period::future, value_name = "TIME", conflicts_with = "expire_in")]
     expire_at: Option<Timestamp>,
-    /// Add this Policy to those of the User: its ALLOW rules widen what the key can do, and only its DENY rules narrow
-    /// it. Repeatable, or separated by commas
+    /// Add this Policy to those of the User: its DENY rules narrow what the key can do. In edition 2, its ALLOW rules count only
+    /// without --user. Repeatable, or separated by commas
     #[arg(long, value_delimiter = ',', value_name = "POLICY")]
     policy: Vec<String>,
     /// Which of the User's Groups pays for the key's requests to models
@@ -77,7 +87,7 @@ pub struct Arguments {
     /// Work for only this one of the User's teams: the key reaches its own and shared Services, and it pays
     #[arg(long, value_parser = NonEmptyStringValueParser::new(), conflicts_with = "rotate")]
     team: Option<String>,
-    /// Leave out the User's roles, so that the key administers neither a team nor the cluster
+    /// Leave out the User's roles, so that the key administers neither a team nor the cluster. Edition 2 does that by default
     #[arg(long, conflicts_with = "rotate")]
     without_roles: bool,
     /// Limit its requests to models to so many US dollars for a day, week or month, such as 20/day. This creates a
@@ -102,14 +112,24 @@ impl Arguments {
     fn team(&self) -> Option<&str> {
         self.team.as_deref().or(name::suffix(&self.name))
     }
+
+    fn has_lists(&self) -> bool {
+        !(self.service.is_empty() && self.model.is_empty() && self.tool.is_empty())
+    }
+
+    /// Whether the flags mean what they did in 0.5.0: one Service, granted whoever the User is.
+    fn has_old_meaning(&self, edition: Edition) -> bool {
+        let is_old_form = self.has_lists() && self.service.len() <= 1 && self.tool.is_empty() && !self.administer;
+        is_old_form && !edition.keys_only_narrow()
+    }
 }
 
-fn parse_model(text: &str) -> Result<String, String> {
+fn parse_name(text: &str) -> Result<String, String> {
     match text.trim() {
-        model if model.is_empty() || model.strip_suffix('*').unwrap_or(model).contains('*') => {
-            Err("expected the name of a model, or the start of one followed by `*`".to_owned())
+        name if name.is_empty() || name.strip_suffix('*').unwrap_or(name).contains('*') => {
+            Err("expected a name, or the start of one followed by `*`".to_owned())
         }
-        model => Ok(model.to_owned()),
+        name => Ok(name.to_owned()),
     }
 }
 
@@ -185,7 +205,7 @@ fn new_key(arguments: &Arguments, end: Option<Timestamp>) -> Result<Credential, 
     Ok(Credential { metadata: Some(named(&arguments.name)), spec: Some(spec), ..Default::default() })
 }
 
-/// Creates the key with its User, its rules and its Budget in one change, and then its token.
+/// Creates the key with its User and its Budget in one change, and then its token.
 async fn create(
     cluster: &mut Cluster,
     arguments: &Arguments,
@@ -204,21 +224,23 @@ async fn create(
     }
     let subject = Some(r#for::Type::Key(name.clone()));
     others.extend(arguments.budget.clone().map(|limits| super::budget::create(name, subject, limits)));
-    let service = Box::pin(confine(cluster, arguments, &mut key)).await?;
 
-    let key = if others.is_empty() {
-        cluster.core(async |core| core.create_credential(key.clone()).await).await.map_err(perhaps_done)?
-    } else {
-        others.insert(0, change::put(None, &key.into()));
-        let results = change::send(cluster, others, false).await.map_err(perhaps_done)?;
-        Credential::decode(results.first().context("the response lacks the key")?.after.as_slice())?
+    let edition = keys::edition(cluster).await?;
+    let known = Box::pin(confine(cluster, arguments, edition, &mut key)).await?;
+    let key = match Box::pin(store(cluster, &key, &others)).await {
+        Err(error) if arguments.has_old_meaning(edition) && may_be_from_old_node(&error) => {
+            Box::pin(store(cluster, &with_rules(name, key)?, &others)).await
+        }
+        stored => stored,
     };
-    let error = match Box::pin(finish(cluster, &key, service.as_deref(), &arguments.model)).await {
+    let key = key.map_err(perhaps_done)?;
+
+    let error = match Box::pin(finish(cluster, arguments, edition, &key, &known)).await {
         Ok(token) => return Ok((key, token)),
         Err(error) => error,
     };
     // Someone else may be allowed to give a plain key its token. Of any other, the server deletes the User and Budget too.
-    let is_plain = arguments.user.is_some() && service.is_none();
+    let is_plain = arguments.user.is_some() && !arguments.has_lists() && !arguments.administer;
     if !is_plain && change::send(cluster, vec![change::delete(&key.into())], false).await.is_ok() {
         return Err(error.context(format!("the key `{name}` was not created")));
     }
@@ -245,42 +267,102 @@ async fn new_user(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Resul
     Ok(change::put(None, &change::read(Kind::User, &user)?))
 }
 
-/// Writes the rules of `--model` and `--service`, and returns their Service. They are the key's, so its User gains nothing.
-async fn confine(cluster: &mut Cluster, arguments: &Arguments, key: &mut Credential) -> anyhow::Result<Option<String>> {
-    if arguments.model.is_empty() && arguments.service.is_none() {
-        return Ok(None);
-    }
-    let service = match Box::pin(grant::service(cluster, arguments)).await {
-        Ok(service) => service,
+/// Writes the key's scope and grants, and returns those of its Services that the caller may read.
+async fn confine(
+    cluster: &mut Cluster,
+    arguments: &Arguments,
+    edition: Edition,
+    key: &mut Credential,
+) -> anyhow::Result<Vec<Object>> {
+    let found =
+        if arguments.has_lists() { Box::pin(grant::services(cluster, arguments)).await } else { Ok(Vec::new()) };
+    let services = match found {
+        Ok(services) => services,
         // An owner who has left the team out of the name finds no model, and the server's refusal says why.
         Err(error) => {
-            let trial = change::send(cluster, vec![change::put(None, &key.clone().into())], true).await;
+            let changes = vec![change::put(None, &key.clone().into())];
+            let request = ApplyRequest { dry_run: true, changes, ..ApplyRequest::default() };
+            let trial = Box::pin(cluster.control(async |control| control.apply(request.clone()).await)).await;
             return Err(trial.err().filter(|refusal| exit::of(refusal) == Exit::Denied).unwrap_or(error));
         }
     };
-    let authorization = json!({ "inlinePolicies": [compose::model_key_policy(&service, &arguments.model)] });
-    let document = json!({ "metadata": { "name": arguments.name }, "spec": { "authorization": authorization } });
+    let known = keys::services(cluster, &services).await?;
+
     let spec = key.spec.get_or_insert_default();
+    if arguments.user.is_none() {
+        spec.grants = compose::key::grants_for(&services, &known);
+    } else if arguments.has_old_meaning(edition) {
+        spec.grants.clone_from(&services);
+    }
+
+    let mut scope = spec::Scope { services, may_administer: arguments.administer, ..Default::default() };
+    compose::key::add(&mut scope.models, arguments.model.iter().cloned());
+    compose::key::add(&mut scope.tools, arguments.tool.iter().cloned());
+    spec.scope = (arguments.has_lists() || arguments.administer).then_some(scope);
+    Ok(known)
+}
+
+async fn store(cluster: &mut Cluster, key: &Credential, others: &[Change]) -> anyhow::Result<Credential> {
+    let changes = [&[change::put(None, &key.clone().into())], others].concat();
+    match change::send(cluster, changes, false).await {
+        Ok(results) => Ok(Credential::decode(results.first().context("the response lacks the key")?.after.as_slice())?),
+        // A Policy may allow this method alone.
+        Err(error) if others.is_empty() && exit::of(&error) == Exit::Denied => {
+            Box::pin(cluster.core(async |core| core.create_credential(key.clone()).await)).await
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// An old node finds a scope invalid, and its new peers hold it back. Any other such refusal meets the key's rules too.
+fn may_be_from_old_node(error: &anyhow::Error) -> bool {
+    match error.downcast_ref::<rpc::Error>() {
+        Some(error) => matches!(error.code(), Code::InvalidArgument | Code::FailedPrecondition),
+        None => error.is::<exit::Error>() && exit::of(error) == Exit::Failed,
+    }
+}
+
+/// A key for one Service, with the rules of 0.5.0 in place of its scope and grants.
+fn with_rules(name: &str, mut key: Credential) -> anyhow::Result<Credential> {
+    let spec = key.spec.get_or_insert_default();
+    let scope = spec.scope.take().unwrap_or_default();
+    let policy = compose::model_key_policy(scope.services.first().context("the key has no Service")?, &scope.models);
+    let document = json!({ "metadata": { "name": name }, "spec": { "authorization": { "inlinePolicies": [policy] } } });
+
     spec.authorization.get_or_insert_default().inline_policies =
         change::read(Kind::Credential, &document)?.inline_policies().to_vec();
+    spec.grants.clear();
     spec.without_roles = true;
-    Ok(Some(service))
+    Ok(key)
 }
 
 /// Returns the first token of a new key, and says where it works.
 async fn finish(
     cluster: &mut Cluster,
+    arguments: &Arguments,
+    edition: Edition,
     key: &Credential,
-    service: Option<&str>,
-    models: &[String],
+    known: &[Object],
 ) -> anyhow::Result<String> {
+    let spec = scope::as_data(key.spec.as_ref().context("the response lacks the key")?);
+    if spec.scope.is_none() && (arguments.has_lists() || arguments.administer) {
+        bail!("this node has dropped the key's scope: upgrade all nodes first");
+    }
     let token = generate(cluster, key, None).await?;
-    if let (Some(service), Some(metadata)) = (service, &key.metadata) {
-        grant::rehearse(cluster, &metadata.name, service, models).await?;
+    if spec.scope.is_none() {
+        return Ok(token);
+    }
+
+    let lists = compose::key::lists(&spec);
+    let trial = Trial { name: &arguments.name, spec: &spec, known };
+    trial.run(cluster, lists).await?;
+    keys::describe(key, edition);
+
+    for service in lists.services {
         let url = super::service::url(cluster, service).await;
-        output::note(&match models {
-            [] => format!("the key is only for {url}, in the header `Authorization: Bearer KEY`"),
-            _ => format!("the key is only for `{}`, at the base URL {url}/v1", models.join("`, `")),
+        output::note(&match !lists.models.is_empty() && trial.services(serves_models).contains(&service.as_str()) {
+            true => format!("use it at the base URL {url}/v1"),
+            false => format!("use it at {url}, in the header `Authorization: Bearer KEY`"),
         });
     }
     Ok(token)

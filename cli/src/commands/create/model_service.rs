@@ -56,13 +56,21 @@ impl Choice {
 
 /// The Services with models. Those of teams are never chosen unasked, since their owners would see the keys and prompts.
 pub(crate) async fn outside_teams(cluster: &mut Cluster) -> anyhow::Result<Vec<Object>> {
+    outside_teams_that(cluster, serves_models).await
+}
+
+/// The same for Services of any sort.
+pub(crate) async fn outside_teams_that(
+    cluster: &mut Cluster,
+    serves: fn(&Object) -> bool,
+) -> anyhow::Result<Vec<Object>> {
     let namespaces = change::readable(cluster, Kind::Namespace).await?;
     let is_outside = |service: &Object| {
         let own = name::split_service(service.name()).1;
         own == name::DEFAULT_NAMESPACE || namespaces.iter().any(|it| it.name() == own && Team::of(it).is_none())
     };
     let mut all = change::readable(cluster, Kind::Service).await?;
-    all.retain(|service| serves_models(service) && is_outside(service));
+    all.retain(|service| serves(service) && is_outside(service));
     Ok(all)
 }
 

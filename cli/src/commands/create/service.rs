@@ -81,8 +81,13 @@ fn spec(arguments: &Arguments) -> Value {
         spec["routes"] = route.iter().map(|(path, url)| json!({ "path": path, "upstream": url })).collect();
     }
     if !mcp_server.is_empty() {
-        // Without an upstream of its own, it is `allow` that makes the short form.
-        spec["allow"] = json!({});
+        // Without an upstream of its own, it is `allow` that makes the short form. But that would bound the Policies.
+        if arguments.policy.is_empty() {
+            spec["allow"] = json!({});
+        } else {
+            spec["mode"] = json!("MCP");
+            spec["isPublic"] = json!(true);
+        }
         spec["config"]["mcp"]["servers"] = mcp_server.iter().map(|(name, _)| json!({ "config": name })).collect();
         spec["dynamicConfig"]["configs"] =
             mcp_server.iter().map(|(name, url)| json!({ "name": name, "upstream": { "url": url } })).collect();

@@ -26,7 +26,7 @@ pub(crate) async fn print(cluster: &mut Cluster, request: CompareAccessRequest) 
         }
     };
     let lines = compared.changes.iter().map(|change| {
-        let colour = match change.effect() {
+        let colour = match review::effect(change) {
             Effect::Gained => Colour::Green,
             Effect::Lost => Colour::Red,
             Effect::Changed => Colour::Yellow,

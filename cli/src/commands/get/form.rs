@@ -143,7 +143,7 @@ mod tests {
     }
 
     fn site() -> Site {
-        Site { domain: "x.org".to_owned(), address: ("10.0.0.1".to_owned(), 443) }
+        Site { domain: "x.org".to_owned(), address: ("10.0.0.1".to_owned(), 443), edition: Default::default() }
     }
 
     fn many(kind: Kind, page: &Page, out: Option<&Out>) -> anyhow::Result<String> {

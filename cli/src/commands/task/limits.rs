@@ -4,9 +4,11 @@ use clap::builder::NonEmptyStringValueParser;
 use octelium_api::{
     amount,
     control::{CreateTaskRequest, CreateTaskResponse},
+    edition::Edition,
+    user::GetStatusRequest,
 };
 
-use crate::{session::Cluster, targets, time};
+use crate::{output, session::Cluster, targets, time};
 
 /// The name of a task, and what it may do.
 #[derive(Debug, Default, PartialEq, clap::Args)]
@@ -60,6 +62,19 @@ impl Limits {
     /// # Errors
     /// If nobody is logged in, or the server refuses.
     pub async fn start(&self, cluster: &mut Cluster, default_name: &str) -> anyhow::Result<CreateTaskResponse> {
+        self.resume(cluster, default_name, &[]).await
+    }
+
+    /// Starts it with the marks of the tasks that have these IDs.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn resume(
+        &self,
+        cluster: &mut Cluster,
+        default_name: &str,
+        earlier: &[String],
+    ) -> anyhow::Result<CreateTaskResponse> {
         // A task ends with its parent, and a temporary Session would last only an hour.
         cluster.stay(None);
         let request = CreateTaskRequest {
@@ -70,7 +85,29 @@ impl Limits {
             budget: self.budget.clone().unwrap_or_default(),
             is_ceiling: self.ceiling,
             duration_seconds: self.seconds.unwrap_or_default(),
+            resumes: earlier.to_vec(),
         };
-        cluster.control(async |control| control.create_task(request.clone()).await).await
+        let started = cluster.control(async |control| control.create_task(request.clone()).await).await?;
+
+        if Box::pin(self.leaves_services_open(cluster)).await {
+            output::warning(
+                "in edition 1, --model and --tool limit only models and tools, and everything else stays open; add --service",
+            );
+        }
+        Ok(started)
+    }
+
+    /// Whether its models or tools look like all that the task has, but aren't.
+    async fn leaves_services_open(&self, cluster: &mut Cluster) -> bool {
+        if !self.services.is_empty() || self.models.is_empty() && self.tools.is_empty() {
+            return false;
+        }
+        let Ok(status) = cluster.user(async |user| user.get_status(GetStatusRequest {}).await).await else {
+            return false;
+        };
+
+        let edition = status.cluster.and_then(|cluster| Edition::numbered(cluster.edition)).unwrap_or_default();
+        let key = status.session.and_then(|session| session.status?.key);
+        !edition.tasks_narrow_like_keys() && key.is_none_or(|key| key.services.len() != 1)
     }
 }

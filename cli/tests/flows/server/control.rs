@@ -118,11 +118,11 @@ impl control::control_service_server::ControlService for Cluster {
             .map(|result| result.kind.parse().unwrap())
             .collect();
         if request.dry_run || kinds.is_empty() {
-            return Ok(Response::new(control::ApplyResponse { results, index: 0 }));
+            return Ok(Response::new(control::ApplyResponse { results, index: 0, access: None }));
         }
         inner.objects = objects;
         kinds.into_iter().for_each(|kind| inner.changed(kind));
-        Ok(Response::new(control::ApplyResponse { results, index: inner.index }))
+        Ok(Response::new(control::ApplyResponse { results, index: inner.index, access: None }))
     }
 
     async fn wait_for_index(

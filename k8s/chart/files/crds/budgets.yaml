@@ -117,7 +117,7 @@ spec:
                 nullable: true
                 type: boolean
               models:
-                description: "Counts only requests for these models, by the name that callers ask for. A name may end with `*`. At most 100. Default: all."
+                description: "Counts only requests for these models, under any of their names. A name may end with `*`. At most 100. Default: all."
                 items:
                   type: string
                 nullable: true

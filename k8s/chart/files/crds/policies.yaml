@@ -138,6 +138,58 @@ spec:
                 description: "None of its rules takes part, DENY rules neither. Default: false."
                 nullable: true
                 type: boolean
+              require:
+                description: >-
+                  What binds the requests that the Policy applies to. It admits nobody. At most
+                  100, together with `rules`. Since level 20.
+                items:
+                  properties:
+                    approval:
+                      description: The request passes once, after a person has agreed to it.
+                      nullable: true
+                      properties:
+                        allowSelf:
+                          description: "With `group`: the caller's own person counts too, as a member. Default: false, it must be somebody else."
+                          nullable: true
+                          type: boolean
+                        expiresIn:
+                          description: "How long the person has to answer, and then the caller to repeat the request: from 1 minute to 24 hours. Default: 15 minutes."
+                          nullable: true
+                          x-kubernetes-preserve-unknown-fields: true
+                        group:
+                          description: "The Group of which one person must agree. Default: the caller's own person."
+                          nullable: true
+                          type: string
+                        requirePasskey:
+                          description: "The person confirms with a passkey. Default: false."
+                          nullable: true
+                          type: boolean
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    mark:
+                      description: >-
+                        The caller gets this mark before the request is served. A team's marks end with
+                        `.TEAM`.
+                      nullable: true
+                      type: string
+                    marked:
+                      description: "Only for a caller who has all of these marks. At most 32. Default: any caller."
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
+                    readOnly:
+                      description: "The request is denied if it may change something. Not with `mark` or `approval`. Default: false."
+                      nullable: true
+                      type: boolean
+                    when:
+                      description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
+                      nullable: true
+                      type: string
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                nullable: true
+                type: array
               rules:
                 description: >-
                   Rules that allow or deny. At most 100. All rules that hold for a request are

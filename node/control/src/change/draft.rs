@@ -2,6 +2,7 @@
 
 mod issuer;
 mod login_rules;
+pub mod unguarded;
 
 use std::{collections::HashSet, time::SystemTime};
 
@@ -16,7 +17,7 @@ use octelium_api::{
     Kind, Object,
     core::{Budget, Secret, policy, secret},
     meta::Metadata,
-    name, require,
+    name,
     team::Team,
     validate,
 };
@@ -24,7 +25,8 @@ use octelium_policy::{Origin, Policy};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::change::{lint, rejection::Violation};
+use self::unguarded::Unguarded;
+use crate::change::{lint, rejection::Violation, rules};
 
 /// More warnings about one document help nobody.
 const WARNINGS_MAX: usize = 20;
@@ -38,6 +40,8 @@ pub struct Draft {
     pub secret: Option<Zeroizing<Vec<u8>>>,
     /// The targets that need a price from the loaded table.
     pub unpriced: Vec<Unpriced>,
+    /// Whether these are refused depends on the cluster.
+    pub unguarded: Vec<Unguarded>,
     /// See `ApplyRequest.files`.
     pub file: Option<String>,
     violations: Vec<Violation>,
@@ -58,10 +62,15 @@ impl Draft {
         let mut list = validate::check(&object, now);
         list.extend(validate::unsupported(&object));
         let (mut warnings, mut unpriced) = (Vec::new(), Vec::new());
+        let mut unguarded = Vec::new();
         // What is invalid or unsupported is reported once, and not again as an error of its compiler.
         if list.is_empty() {
             list = compile(&object, &mut warnings, &mut unpriced);
             unpriced.iter_mut().for_each(|target| target.violation.path.insert_str(0, &path));
+            // Each is a warning too, so few documents are compiled twice.
+            if !warnings.is_empty() {
+                unguarded = unguarded::of(&object);
+            }
             warnings.extend(lint::warnings(&object));
         }
         let mut seen = HashSet::new();
@@ -78,7 +87,7 @@ impl Draft {
             _ => None,
         };
         clean(&mut object);
-        Self { path, object, secret, unpriced, file: None, violations, lacks_data, warnings }
+        Self { path, object, secret, unpriced, unguarded, file: None, violations, lacks_data, warnings }
     }
 
     /// Adds the violation that `linter` finds.
@@ -145,14 +154,8 @@ fn take_data(secret: &mut Secret) -> Option<Zeroizing<Vec<u8>>> {
 /// Compiles every expression of the document, as those who will evaluate it do.
 fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpriced>) -> Vec<validate::Violation> {
     let mut found = Vec::new();
-    if let Object::Policy(policy) = object {
-        found.extend(policy_errors(policy.spec.as_ref(), "spec", false, warnings));
-    }
-    let is_for_nobody =
-        matches!(object, Object::Service(service) if service.spec.as_ref().is_some_and(|spec| spec.is_anonymous));
-    for (index, inline) in object.inline_policies().iter().enumerate() {
-        let path = format!("spec.authorization.inlinePolicies[{index}].spec");
-        found.extend(policy_errors(inline.spec.as_ref(), &path, is_for_nobody, warnings));
+    for (path, spec) in rules::policies(object) {
+        found.extend(policy_errors(&spec, &path, is_anonymous(object), warnings));
     }
     found.extend(login_rules::check(object));
     found.extend(issuer::check(object));
@@ -161,10 +164,6 @@ fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpri
         found.extend(CompiledBudget::new(object.name(), spec, 0).amounts.err().unwrap_or_default());
     }
     if let Object::Service(service) = object {
-        for field in service.spec.iter().flat_map(require::fields) {
-            let spec = policy::Spec { require: field.requirements.to_vec(), ..Default::default() };
-            found.extend(policy_errors(Some(&spec), &field.owner, is_for_nobody, warnings));
-        }
         match router::compile::check(service) {
             Ok(targets) => *unpriced = targets,
             Err(violations) => found.extend(violations),
@@ -174,16 +173,19 @@ fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpri
     found
 }
 
+fn is_anonymous(object: &Object) -> bool {
+    rules::service_spec(object).is_some_and(|spec| spec.is_anonymous)
+}
+
 /// `is_for_nobody`: whether it decides about callers who needn't log in.
 fn policy_errors(
-    spec: Option<&policy::Spec>,
+    spec: &policy::Spec,
     path: &str,
     is_for_nobody: bool,
     warnings: &mut Vec<String>,
 ) -> Vec<validate::Violation> {
-    let spec = spec.cloned().unwrap_or_default();
     let origin = Origin::BuiltIn("a draft".to_owned());
-    let errors = match Policy::compile(&spec, origin, path) {
+    let errors = match Policy::compile(spec, origin, path) {
         Ok(policy) => {
             let nobodys = if is_for_nobody { policy.anonymous_warnings() } else { &[] };
             let told = policy.warnings().iter().chain(nobodys).take(WARNINGS_MAX.saturating_sub(warnings.len()));

@@ -16,8 +16,10 @@ use octelium_actors::{
     },
 };
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, long_form,
     name::{self, API_NAMESPACE, API_SERVICE},
+    require,
+    scope::GRANTS,
 };
 use octelium_consensus::{Command, State, Write, state};
 use octelium_policy::{Context, Grpc, Origin, OwnedRequest, RuleId, Subject, Unknown};
@@ -33,15 +35,15 @@ use crate::change::{
 /// The gRPC metadata that allows such a change.
 pub const ALLOWED: &str = "allow-lockout";
 /// The reason in `google.rpc.ErrorInfo`.
-const REASON: &str = "LOCKOUT";
+pub(super) const REASON: &str = "LOCKOUT";
 
-const APPLY: Grpc<'static> = Grpc {
+pub(super) const APPLY: Grpc<'static> = Grpc {
     package: "octelium.control.v1",
     service: "ControlService",
     service_full_name: "octelium.control.v1.ControlService",
     method: "Apply",
 };
-const READ: Grpc<'static> = Grpc {
+pub(super) const READ: Grpc<'static> = Grpc {
     package: "octelium.api.main.core.v1",
     service: "MainService",
     service_full_name: "octelium.api.main.core.v1.MainService",
@@ -77,8 +79,10 @@ pub fn check(before: &State, change: &Proposal, actor: &Actor, now: Now, domain:
             Some(rule) if denial.is_by_default => format!("; so far it is allowed by {rule}"),
             _ => String::new(),
         };
+        let is_switch = login::edition(&after).follows(login::edition(before));
+        let remedy = if is_switch { "; `octeliumctl check edition` says what to edit first" } else { "" };
         let message = format!(
-            "this would shut you out: your next {} would be denied {}{so_far}. If that is meant, give --force (in the API: allowLockout); then \
+            "this would shut you out: your next {} would be denied {}{so_far}{remedy}. If that is meant, give --force (in the API: allowLockout); then \
              `octelium-node rescue`, on the node's machine, is the way back",
             method.method, denial.text
         );
@@ -248,8 +252,10 @@ impl ApiAccess {
 
 pub(crate) fn of_rule(rule: &RuleId) -> String {
     let name = match rule.name.as_str() {
+        _ if rule.origin.inline_name() == GRANTS => format!("`{GRANTS}`"),
         "" => format!("a rule without a name (priority {})", rule.priority),
         name if octelium_api::allow::is_field(name) => format!("`{name}`"),
+        name if require::is_rule_name(name) => format!("the requirement `{name}`"),
         name => format!("the rule `{name}`"),
     };
     format!("{name} of {}", of_policy(&rule.origin))
@@ -259,7 +265,7 @@ pub(crate) fn of_policy(origin: &Origin) -> String {
     match origin {
         Origin::Named(policy) => format!("Policy `{}`", policy.name),
         // Its rules have the same name.
-        Origin::Inline { owner, name } if octelium_api::allow::is_field(name) => {
+        Origin::Inline { owner, name } if long_form::is_field(name) || name == GRANTS => {
             format!("{} `{}`", owner.kind, owner.name)
         }
         Origin::Inline { owner, name } => {

@@ -12,14 +12,19 @@ mod configs;
 mod counts;
 mod credentials;
 mod derive;
+mod edition;
 pub mod exchange;
 mod grants;
 mod guard;
 mod holders;
 pub mod key;
+mod key_grants;
+mod key_roles;
 mod key_team;
 mod key_users;
 pub mod locks;
+mod marks;
+mod model_names;
 mod namesakes;
 mod notifiers;
 mod operations;
@@ -33,8 +38,10 @@ mod rule_texts;
 mod session;
 mod shares;
 mod short_fields;
+mod switch;
 mod tasks;
 mod teams;
+mod traps;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -123,6 +130,14 @@ struct Put {
 }
 
 impl Put {
+    fn id(&self) -> Id {
+        (self.object.kind(), self.object.uid().to_owned())
+    }
+
+    fn old(&self) -> Option<&Object> {
+        self.before.as_ref().map(|stored| &stored.object)
+    }
+
     /// Secret data counts as new, since only the sealing key could tell.
     fn is_change(&self) -> bool {
         self.secret.is_some() || self.before.as_ref().is_none_or(|stored| stored.object != self.object)
@@ -157,6 +172,8 @@ pub struct Plan {
     keys: Vec<Write>,
     violations: Vec<Violation>,
     unpriced: Vec<Unpriced>,
+    /// They are violations if the edition that the whole change ends with says so.
+    unguarded: Vec<Violation>,
     is_restore: bool,
     /// Whether all nodes count spending by uid. An older one would give a new User a second allowance.
     pub has_ledger_uids: bool,
@@ -189,6 +206,7 @@ impl Plan {
             keys: Vec::new(),
             violations: Vec::new(),
             unpriced: Vec::new(),
+            unguarded: Vec::new(),
             is_restore: false,
             has_ledger_uids: false,
         }
@@ -270,8 +288,9 @@ impl Plan {
         let kind = draft.object.kind();
         let name = draft.object.name().to_owned();
         let before = self.state.by_name(kind, &name).cloned();
-        let object =
+        let mut object =
             before.as_ref().map_or_else(|| draft.object.clone(), |stored| overlaid(&stored.object, &draft.object));
+        self.keep_edition(&mut object, &draft.path);
         if let Err(refusal) = self.authorize_put(draft, mode, before.as_deref(), &object) {
             self.violations.push(refusal);
             return None;
@@ -284,8 +303,9 @@ impl Plan {
             let path = draft.path_of("metadata.resourceVersion");
             self.violations.push(Violation::coded(Code::OutOfRange, path, message));
         }
-        let updated = before.as_ref().filter(|_| mode == Mode::Update);
-        if let Some(refusal) = updated.and_then(|stored| short_fields::violation(&stored.object, draft)) {
+        if let Some(refusal) =
+            before.as_ref().and_then(|it| short_fields::violation(&self.actor, mode, &it.object, draft))
+        {
             self.violations.push(refusal);
             return None;
         }
@@ -316,6 +336,7 @@ impl Plan {
             if before.as_ref().is_none_or(|stored| stored.object != object) {
                 self.violations.extend(self.unservable(draft));
                 self.unpriced.extend_from_slice(&draft.unpriced);
+                self.note_unguarded(draft, before.as_ref().map(|stored| &stored.object));
             }
         }
         if let Some(violation) = misplaced {

@@ -9,6 +9,7 @@ mod keys;
 mod methods;
 mod owners;
 mod people;
+pub(crate) mod roles;
 mod scope;
 
 use std::{
@@ -226,6 +227,7 @@ impl Rights {
         let is_open = |method| matches!(self.verdict(CONTROL, method), Verdict::Allowed | Verdict::NoRule);
         session.principal.has_roles()
             && (session.credential.team.is_empty() || session.user.team().is_some())
+            && session.credential.scope.is_none()
             && is_open("ExplainDecision")
             && is_open("ReadAccessLog")
     }

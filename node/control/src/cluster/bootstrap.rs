@@ -14,6 +14,7 @@ use octelium_api::{
         },
         region, service, session, user,
     },
+    edition::Edition,
     meta::{Metadata, ObjectReference},
     name::{self, API_NAMESPACE, API_SERVICE},
 };
@@ -55,7 +56,11 @@ impl Control {
     ///
     /// # Errors
     /// If the change can't be committed.
-    pub async fn bootstrap(&self, keys: Vec<(String, Zeroizing<Vec<u8>>)>) -> Result<Option<String>, Error> {
+    pub async fn bootstrap(
+        &self,
+        edition: Edition,
+        keys: Vec<(String, Zeroizing<Vec<u8>>)>,
+    ) -> Result<Option<String>, Error> {
         let store = &self.inner.store;
         if store.state().by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG).is_some() {
             return Ok(None);
@@ -68,7 +73,7 @@ impl Control {
             if plan.state().by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG).is_some() {
                 return Ok::<_, Rejection>(None);
             }
-            let root_init = built_ins(plan, &store.domain)?;
+            let root_init = built_ins(plan, &store.domain, edition)?;
             plan.key(Write::PutKey { name: key_name.clone(), sealed: sealed.clone() });
             plan.key(counted::record(plan.now(), &store.sealing));
             for (name, key) in &keys {
@@ -149,7 +154,7 @@ fn announce(plan: &mut Plan, node_id: u64, addresses: &[String]) {
 }
 
 /// Enters everything into the plan; the id is that of the Credential `root-init`.
-pub(crate) fn built_ins(plan: &mut Plan, domain: &str) -> Result<crate::change::plan::Id, Rejection> {
+pub(crate) fn built_ins(plan: &mut Plan, domain: &str, edition: Edition) -> Result<crate::change::plan::Id, Rejection> {
     for (name, is_user_hidden) in [("default", false), ("octelium", true), (API_NAMESPACE, true)] {
         plan.make(Namespace {
             metadata: Some(Metadata { is_user_hidden, ..system(name) }),
@@ -180,9 +185,11 @@ pub(crate) fn built_ins(plan: &mut Plan, domain: &str) -> Result<crate::change::
     });
 
     plan.make(root());
+    // Without the field, older nodes can still join.
+    let edition = if edition == Edition::default() { 0 } else { edition.number() };
     plan.make(ClusterConfig {
         metadata: Some(system(name::CLUSTER_CONFIG)),
-        spec: Some(cluster_config::Spec::default()),
+        spec: Some(cluster_config::Spec { edition, ..cluster_config::Spec::default() }),
         status: Some(cluster_config::Status { domain: domain.to_owned(), ..cluster_config::Status::default() }),
         ..ClusterConfig::default()
     });

@@ -14,6 +14,7 @@ use octelium_api::{
         PolicyTest, PolicyTestResult, TestPoliciesRequest, TestPoliciesResponse, explanation::Verdict,
         policy_test::Request,
     },
+    scope::GRANTS,
     validate::policy_test::{Expectation, REQUESTS_MAX, check},
 };
 use octelium_policy::{Origin, RuleId};
@@ -138,7 +139,9 @@ fn failure(expectation: &Expectation<'_>, decided: &Decided) -> Option<String> {
     if expectation.verdict != verdict {
         return Some(format!("it {outcome} {by}"));
     }
-    let named = || decided.rules().filter(|one| rule.is_empty() || one.name == *rule);
+    // Explanations call a key's grant by its field.
+    let is_named = |one: &RuleId| one.name == *rule || rule == GRANTS && one.origin.inline_name() == GRANTS;
+    let named = || decided.rules().filter(|one| rule.is_empty() || is_named(one));
     let expected = [
         ("by the rule", rule, named().next().is_some()),
         ("by the policy", policy, named().any(|one| policy_of(one) == Some(policy.as_str()))),

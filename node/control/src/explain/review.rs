@@ -3,14 +3,18 @@
 //! - `selection` says whom and which Services a review is about, and what its reader may see.
 //! - `grants` asks [`Reach`](octelium_actors::reach::Reach) about each holder, with the `ways` in that have policies of their own, and
 //!   with the Groups that `providers` give.
+//! - `models` asks again for each model of a Service.
 //! - `words` writes rules and conditions, and `holder` what else is known of a User.
 //! - `uses` adds when each grant was last used.
-//! - `compare` does all that before and after a change.
+//! - `compare` does all that before and after a change, each with its `compiled` state. `report` does it for a change that is made.
 
 pub mod compare;
+mod compiled;
 mod grants;
 mod holder;
+mod models;
 mod providers;
+pub mod report;
 mod selection;
 mod uses;
 mod ways;
@@ -21,17 +25,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use octelium_actors::{issuers::Issuers, policies::PolicyCache, reach::Late, router::Routes, sessions::SessionEntry};
+use octelium_actors::reach::Late;
 use octelium_api::control::{AccessHolder, ListAccessRequest, ListAccessResponse};
-use octelium_consensus::{State, spawn::spawn_blocking};
+use octelium_consensus::spawn::spawn_blocking;
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Code;
 
-use self::{grants::Review, selection::Selection, uses::Uses};
+use self::{compiled::Compiled, grants::Review, selection::Selection, uses::Uses};
 use crate::{
     Inner,
-    change::{clock::Now, plan::Actor, rejection::Rejection},
+    change::{plan::Actor, rejection::Rejection},
     explain::trial,
     reports::last_uses,
     resources::user_names,
@@ -48,17 +52,6 @@ const WITHIN: Duration = Duration::from_secs(30);
 const TEAM_WITHIN: Duration = Duration::from_secs(5);
 const TURN_WITHIN: Duration = Duration::from_secs(60);
 
-/// One state, with what the request path has compiled of it.
-struct Compiled {
-    state: Arc<State>,
-    routes: Arc<Routes>,
-    users: Issuers,
-    sessions: Box<dyn Fn(u128) -> Option<Arc<SessionEntry>> + Send>,
-    /// For what no view has, such as the policies of a Credential without a Session.
-    policies: Arc<PolicyCache>,
-    now: Now,
-}
-
 pub async fn list(
     inner: &Arc<Inner>,
     actor: &Actor,
@@ -70,18 +63,11 @@ pub async fn list(
     let selection = Selection::new(actor.rights(), &store.state(), &request)?;
     user_names::require_known(inner, actor, &request.user, "user")?;
     let turns = (team_turn(inner, &selection).await?, trial::turn(&inner.trials, TURN_WITHIN).await?);
-    let (state, view) = (store.state(), store.views.sessions.clone());
-    let compiled = Compiled {
-        state,
-        routes: store.views.routes.load_full(),
-        users: Issuers::clone(&view.issuers()),
-        sessions: Box::new(move |uid| view.get(uid)),
-        policies: Arc::default(),
-        now: store.now(),
-    };
     let inner = inner.clone();
     let work = spawn_blocking(move || {
         let _turns = turns;
+        let compiled = Compiled::present(&inner.store, inner.store.state());
+        models::require_served(&compiled, &selection)?;
         let names: Vec<_> =
             selection.holders(&compiled).into_iter().filter(|name| *name > request.page_token).collect();
         let asked = &names[..names.len().min(last_uses::USERS_MAX)];
@@ -111,24 +97,25 @@ fn page(
     uses: Option<&Uses<'_>>,
 ) -> Result<ListAccessResponse, Late> {
     let began = Instant::now();
-    let mut review = Review::new(compiled, selection, deadline(selection))?;
+    let mut review = Review::new(compiled, selection, &selection.routes(compiled), deadline(selection))?;
     let targets: Vec<_> = (0..review.targets.len()).collect();
     let mut names = names.into_iter().zip(1..).peekable();
     let (mut page, mut bytes) = (ListAccessResponse::default(), 0);
     page.uses_known_since = uses.and_then(Uses::known_since);
     page.warnings = uses.map(Uses::warnings).unwrap_or_default();
     while let Some((name, count)) = names.next() {
-        let (grants, user) = (review.grants(&name, &targets)?, compiled.users.user(&name));
+        let (grants, user) = (review.grants(&name, &targets)?, compiled.user(&name));
         let grants = match uses {
             Some(uses) => uses.messages(&review, &name, &grants),
             None => grants.iter().map(|grant| review.message(grant, &grant.reached)).collect(),
         };
         // An account that reaches nothing is a finding too.
         let is_wanted = selection.service.is_none()
+            && selection.model.is_none()
             && request.unused_since.is_none()
-            && user.is_some_and(|user| selection.is_insider(&compiled.state, user));
+            && user.as_ref().is_some_and(|user| selection.is_insider(&compiled.state, user));
         if is_wanted || !grants.is_empty() {
-            let facts = user.map(|user| holder::facts(compiled, selection, user)).unwrap_or_default();
+            let facts = user.map(|user| holder::facts(compiled, selection, &user)).unwrap_or_default();
             let holder = AccessHolder { name: name.clone(), grants, ..facts };
             bytes += holder.encoded_len();
             page.holders.push(holder);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use octelium_actors::sessions::SessionEntry;
+use octelium_actors::{sessions::SessionEntry, stored::tables::Tables};
 use octelium_api::{
     control::{
         AccessLogFilter, GetTaskRequest, ListTasksRequest, ListTasksResponse, ReadAccessLogRequest, Task, TaskReport,
@@ -77,7 +77,7 @@ pub(crate) async fn get(inner: &Inner, actor: &Actor, request: GetTaskRequest) -
             Err(error) => return Err(error),
         }
     }
-    // Its account also has what no record tells, such as the cost of a batch.
+    // Its account also has the calls whose records are lost.
     if !task.has_ended && task.grant.as_ref().is_some_and(|grant| !grant.budget.is_empty()) {
         let spending = TaskSpending::read(inner).await;
         spent = spent.max(spending.of(&task.id));
@@ -238,7 +238,14 @@ impl<'a> Caller<'a> {
             .extend((right == Right::Records && self.scope != Some(Scope::All)).then(|| OF_TEAMS.to_owned()));
         for record in totals.records.iter().filter_map(|line| TaskRecord::parse(line)) {
             if let Some(child) = record.task(record.id()).filter(|_| record.is_start()) {
-                let spent = dollars(totals.children.get(&child.id).copied().unwrap_or(0));
+                let spent = dollars(
+                    totals
+                        .children
+                        .get(&child.id)
+                        .copied()
+                        .unwrap_or(0)
+                        .saturating_add(self.cost_of_batches(&child, right)),
+                );
                 report.children.push(Task { has_ended: unexpired(self.inner, &child.id).is_none(), spent, ..child });
             } else if let Some(step) = record.step().filter(|step| !step.marks.is_empty()) {
                 report.marking_steps.retain(|known| known.id != step.id);
@@ -250,7 +257,16 @@ impl<'a> Caller<'a> {
         report.children.truncate(CHILDREN_MAX);
         report.marking_steps.sort_by_key(|step| time(step.ended_at));
         report.marking_steps.drain(..report.marking_steps.len().saturating_sub(MARKING_STEPS_MAX));
-        Ok(totals.micro_dollars)
+        Ok(totals.micro_dollars.saturating_add(self.cost_of_batches(task, right)))
+    }
+
+    /// No record has it. It isn't divided by teams, so none of them sees it.
+    fn cost_of_batches(&self, task: &Task, right: Right) -> u64 {
+        let store = &self.inner.store;
+        let user = task.user_ref.as_ref().filter(|_| right == Right::Own || self.scope == Some(Scope::All));
+        user.map_or(0, |user| {
+            Tables { state: &store.state(), sealing: &store.sealing, owner: &user.uid }.cost(&task.id)
+        })
     }
 }
 

@@ -9,13 +9,16 @@ mod call;
 mod case;
 mod changes;
 mod explanation;
+mod keys;
 mod marks;
 pub(crate) mod own;
 mod recorded;
+mod requirements;
 mod rights;
 mod routed;
 mod rules;
 mod sample;
+mod short_forms;
 mod tool;
 mod words;
 mod world;
@@ -42,6 +45,7 @@ pub use self::{
     case::{Case, Decided},
     recorded::Recorded,
     rights::Rights,
+    short_forms::allow_in_words,
     world::World,
 };
 use crate::{

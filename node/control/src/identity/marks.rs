@@ -3,10 +3,16 @@
 //! They are in the status of a Session. Every write of a Session expects the version that it has read, so none loses a mark.
 
 mod clear;
+pub(crate) mod resume;
 
 use std::time::Duration;
 
-use octelium_api::{Kind, Object, core::session::status::MarkSource, marks::has_room};
+use octelium_api::{
+    Kind, Object,
+    core::session::{Status, status::MarkSource},
+    marks::has_room,
+};
+use prost_types::Timestamp;
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
@@ -15,7 +21,7 @@ use tonic::Code;
 
 pub(crate) use self::clear::clear;
 use crate::{
-    Control,
+    Control, Inner,
     change::{
         operation,
         plan::{Actor, Plan},
@@ -54,10 +60,19 @@ pub(crate) struct Memory {
     writing: Mutex<()>,
 }
 
-fn add(plan: &mut Plan, owner: &str, marks: &[MarkSource]) -> Result<Vec<String>, MarkError> {
+/// Returns the names of those that the stored Session `owner` lacked.
+pub(crate) fn add(inner: &Inner, plan: &mut Plan, owner: &str, marks: &[MarkSource]) -> Result<Vec<String>, MarkError> {
     let before = plan.state().get(Kind::Session, owner).cloned().ok_or(MarkError::SessionEnded)?;
     let Object::Session(mut session) = before.object.clone() else { return Err(MarkError::SessionEnded) };
-    let (status, mut added) = (session.status.get_or_insert_default(), Vec::new());
+    let added = extend(session.status.get_or_insert_default(), marks, plan.now().timestamp())?;
+    plan.edit(&before, session);
+    resume::keep(inner, plan, owner)?;
+    Ok(added)
+}
+
+/// The same for a status.
+pub(crate) fn extend(status: &mut Status, marks: &[MarkSource], now: Timestamp) -> Result<Vec<String>, MarkError> {
+    let mut added = Vec::new();
     for source in marks {
         if status.marks.contains(&source.mark) {
             continue;
@@ -66,10 +81,9 @@ fn add(plan: &mut Plan, owner: &str, marks: &[MarkSource]) -> Result<Vec<String>
             return Err(MarkError::Full);
         }
         status.marks.push(source.mark.clone());
-        status.mark_sources.push(MarkSource { set_at: Some(plan.now().timestamp()), ..source.clone() });
+        status.mark_sources.push(MarkSource { set_at: source.set_at.or(Some(now)), ..source.clone() });
         added.push(source.mark.clone());
     }
-    plan.edit(&before, session);
     Ok(added)
 }
 
@@ -105,11 +119,11 @@ impl Control {
     pub async fn mark(&self, owner: &str, marks: &[MarkSource]) -> Result<Vec<String>, MarkError> {
         let (store, actor) = (&self.inner.store, Actor { operation: operation::MARK.to_owned(), ..Actor::default() });
         // What would change nothing or be refused doesn't hold up the marks of others.
-        let is_done = || add(&mut store.plan(&actor), owner, marks).map(|added| added.is_empty());
+        let is_done = || add(&self.inner, &mut store.plan(&actor), owner, marks).map(|added| added.is_empty());
         let writing = async {
             let _turn = self.inner.marks.writing.lock().await;
             while !is_done()? {
-                match store.change(&actor, |plan| add(plan, owner, marks)).await {
+                match store.change(&actor, |plan| add(&self.inner, plan, owner, marks)).await {
                     Err(MarkError::Conflict) => {}
                     done => return Ok(done?.value),
                 }

@@ -139,8 +139,14 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
             .map(|filter| ReadAccessLogRequest { filter: Some(filter), ..Default::default() }),
     };
     let request = request.map_err(|_| Unanswered::Failed)?;
+    let is_applied = request.filter.as_ref().is_some_and(|filter| !filter.key.is_empty());
+    let confirmed = |mut answer: Vec<u8>| {
+        answer.extend(nodes::KeyFilter { is_applied }.encode_to_vec());
+        answer
+    };
     if question == Question::ReadRecords && request.limit == 0 {
-        return Ok(source.ring().map(|ring| page(ring, scope, request, now).encode_to_vec()).unwrap_or_default());
+        let page = source.ring().map(|ring| page(ring, scope, request, now).encode_to_vec());
+        return Ok(page.map(confirmed).unwrap_or_default());
     }
 
     let Start { after, own } = Start::decode(body).map_err(|_| Unanswered::Failed)?;
@@ -149,14 +155,14 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
     let Some(_turn) = inner.searches.try_scan(selection.is_limited()) else { return Ok(nodes::BUSY.to_vec()) };
 
     Ok(match question {
-        Question::SumRecords => summary::of_node(source, selection, after),
+        Question::SumRecords => confirmed(summary::of_node(source, selection, after)),
         _ if !has_records(source) => Vec::new(),
         Question::SumTask => task_totals::of_node(source, &selection, after),
         _ => {
             let text = &selection.filter.content;
             let content =
                 (!text.is_empty()).then(|| content::Search::new(inner.hooks.call_content.as_ref(), scope, text));
-            search::of_node(source, &selection.containing(&request.text), &request, after, content.as_ref())
+            confirmed(search::of_node(source, &selection.containing(&request.text), &request, after, content.as_ref()))
         }
     })
 }
@@ -215,6 +221,7 @@ pub(crate) async fn read(
     }
     let body = request.encode_to_vec();
     let answers = nodes::ask(inner, &reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
+    let answers = answers.filtered_by(&filter, &reader);
     // Older nodes ignore the filters that they don't know.
     let is_unsure = selection::is_new(&filter) || filter.view() != View::Unset || !filter.decision.is_empty();
     let again = Selection::again(filter, (inner.hooks.clock.wall)());
@@ -265,6 +272,14 @@ async fn require_known(inner: &Inner, actor: &Actor, reader: &Reader, of: Access
         let error = Violation::coded(Code::NotFound, "filter.service", message).into();
         unknown.push((AccessLogFilter { service, ..AccessLogFilter::default() }, error));
     }
+    let state = inner.store.state();
+    let is_visible =
+        |key: &str| state.by_name(Kind::Credential, key).is_some_and(|it| actor.rights().may_get(&it.object));
+    if !of.key.is_empty() && !is_visible(&of.key) {
+        let message = format!("you can see no key `{}`, and no record has that name", of.key.escape_default());
+        let error = Violation::coded(Code::NotFound, "filter.key", message).into();
+        unknown.push((AccessLogFilter { key: of.key, ..AccessLogFilter::default() }, error));
+    }
     if !of.task.is_empty() {
         let message = format!("no record that you can see is of a task `{}`", of.task.escape_default());
         let error = Violation::coded(Code::NotFound, "filter.task", message).into();
@@ -309,7 +324,7 @@ fn check(filter: &AccessLogFilter) -> Result<(), Rejection> {
     if !filter.decision.is_empty() && !is_request_id(&filter.decision) {
         return Err(Rejection::at("filter.decision", ANY_ID));
     }
-    let texts = [&filter.service, &filter.user, &filter.model, &filter.content, &filter.task];
+    let texts = [&filter.service, &filter.user, &filter.model, &filter.content, &filter.task, &filter.key];
     if texts.iter().any(|text| text.len() > NAME_BYTES_MAX) {
         return Err(Rejection::at("filter", format!("a name or text has at most {NAME_BYTES_MAX} bytes")));
     }

@@ -2,6 +2,7 @@
 
 mod parts;
 pub mod planned;
+pub mod report;
 
 use std::{str::FromStr, sync::Arc};
 
@@ -17,6 +18,7 @@ use octelium_tokens::seal;
 use prost::Message;
 use tonic::{Code, Status};
 
+use self::report::Report;
 use crate::{
     Inner,
     change::{
@@ -82,7 +84,12 @@ struct StoredAnswer {
 }
 
 /// Makes all changes of the request, or none.
-pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Result<ApplyResponse, Status> {
+pub async fn apply(
+    inner: &Inner,
+    actor: &Actor,
+    request: ApplyRequest,
+    mut report: Report,
+) -> Result<ApplyResponse, Status> {
     let ApplyRequest { request_id, dry_run, changes, allow_lockout, may_divide, take_over, files } = request;
     let actor =
         &Actor { allows_lockout: actor.allows_lockout || allow_lockout, overrides_owner: take_over, ..actor.clone() };
@@ -120,7 +127,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     let (warnings, prepared) = checking.await.map_err(|_| Status::unavailable("the check was interrupted"))?;
 
     if dry_run {
-        let (ids, mut proposal) = plan_all(inner, actor, &prepared).await?;
+        let (ids, mut proposal) = plan_all(inner, actor, &prepared, &mut report).await?;
         unstamp(&mut proposal);
         let mut results = results(&ids, &proposal, &warnings);
         if has_files {
@@ -129,26 +136,30 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
                 result.expected_version = version.unwrap_or_else(|| "-".to_owned());
             }
         }
-        return Ok(ApplyResponse { results, index: 0 });
+        return Ok(ApplyResponse { results, index: 0, access: report.finish(proposal).await });
     }
     if may_divide && parts::is_large(&prepared) {
         store.catch_up().await?;
         // A change that was made as one before gets its answer below.
         if store.state().outcome(&request_id).is_none() {
             // All of it is checked before any of it is made.
-            let (_, proposal) = plan_all(inner, actor, &prepared).await?;
+            let (_, proposal) = plan_all(inner, actor, &prepared, &mut report).await?;
             if proposal.entry_bytes() > CHANGE_BYTES_MAX {
-                drop(proposal);
-                return parts::apply(inner, actor, &prepared, &warnings).await;
+                let access = report.finish(proposal).await;
+                return Ok(ApplyResponse { access, ..parts::apply(inner, actor, &prepared, &warnings).await? });
             }
         }
     }
     if request_id.is_empty() {
         // A change that finds nothing to do must find so in the newest state.
         store.catch_up().await?;
-        let done = store.change(actor, |plan| enter(plan, prepared.iter())).await?;
+        let done = store.change(actor, |plan| {
+            report.begin(plan);
+            enter(plan, prepared.iter())
+        });
+        let done = done.await?;
         let results = results(&done.value, &done.proposal, &warnings);
-        return Ok(ApplyResponse { results, index: done.index });
+        return Ok(ApplyResponse { results, index: done.index, access: report.finish(done.proposal).await });
     }
 
     let key = format!("{ANSWER_PREFIX}{request_id}");
@@ -172,6 +183,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
                 let message = "this change was made before, and the answer to it isn't kept any more";
                 return Err(Rejection::from(Violation::coded(Code::Aborted, "requestID", message)).into());
             }
+            report.begin(plan);
             let obsolete = obsolete_answers(plan.state(), open);
             Ok((enter(plan, prepared.iter())?, obsolete))
         },
@@ -179,7 +191,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
             if proposal.writes.is_empty() {
                 return;
             }
-            let mut answer = ApplyResponse { results: results(ids, proposal, &warnings), index: 0 };
+            let mut answer = ApplyResponse { results: results(ids, proposal, &warnings), index: 0, access: None };
             if answer.encoded_len() > ANSWER_BYTES_MAX {
                 answer.results.iter_mut().for_each(|result| {
                     result.before.clear();
@@ -202,7 +214,7 @@ pub async fn apply(inner: &Inner, actor: &Actor, request: ApplyRequest) -> Resul
     match done.await {
         Ok(done) => {
             let results = results(&done.value.0, &done.proposal, &warnings);
-            Ok(ApplyResponse { results, index: done.index })
+            Ok(ApplyResponse { results, index: done.index, access: report.finish(done.proposal).await })
         }
         Err(ApplyError::AlreadyApplied(answer)) => {
             let index = store.index_of(&request_id).await?;
@@ -218,9 +230,11 @@ async fn plan_all(
     inner: &Inner,
     actor: &Actor,
     prepared: &Arc<Vec<PreparedChange>>,
+    report: &mut Report,
 ) -> Result<(Vec<Id>, Proposal), Status> {
     inner.store.catch_up().await?;
     let (mut plan, prepared, sealing) = (inner.store.plan(actor), prepared.clone(), inner.store.sealing.clone());
+    report.begin(&plan);
     let judging = spawn_blocking(move || {
         let ids = enter(&mut plan, prepared.iter())?;
         Ok::<_, Rejection>((ids, plan.into_proposal(&sealing)?))

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
-use octelium_api::{control::revision::Source, fields::MEANS};
+use octelium_api::{control::revision::Source, fields::MEANS, review};
 use octelium_policy::OwnedRequest;
 use tonic::{Request, Status, metadata::MetadataMap};
 
 use crate::{
-    Caller, ClientInfo,
+    Caller, ClientInfo, Inner,
     change::{
         lockout,
         plan::{Actor, Author},
         rejection::Rejection,
         rights::Rights,
     },
+    explain::review::report,
+    resources::apply::report::Report,
 };
 
 /// Whether the metadata says `true` to `name`.
@@ -46,6 +48,14 @@ pub fn actor<T>(request: &Request<T>, service: &str, method: &str) -> Result<Act
         author: Author::new(Source::Api, &caller.user_name),
         means: request.metadata().get(MEANS).and_then(|means| means.to_str().ok()).unwrap_or("the API").to_owned(),
     })
+}
+
+/// The report on access that a change may ask for.
+///
+/// # Errors
+/// See [`flag`].
+pub fn report(inner: &Arc<Inner>, actor: &Actor, metadata: &MetadataMap) -> Result<Report, Rejection> {
+    Ok(if flag(metadata, review::COMPARE)? { report::of(inner.clone(), actor.clone()) } else { Report::default() })
 }
 
 pub fn client<T>(request: &Request<T>) -> ClientInfo {

@@ -31,7 +31,10 @@ use crate::{
     },
     reports::{access_log, batches, cache, content, erasure, models, prices, rate_limits, scope, traffic, usage},
     resources::{apply, certificates, history, lock, price_table, user_names, wait},
-    rpc::{call::actor, serve::serve},
+    rpc::{
+        call::{actor, report},
+        serve::serve,
+    },
 };
 
 const SERVICE: &str = "octelium.control.v1.ControlService";
@@ -60,7 +63,8 @@ impl ControlApi {
 serve!(impl ControlService for ControlApi {
     async fn apply(&self, request: Request<ApplyRequest>) -> Result<Response<ApplyResponse>, Status> {
         let actor = actor(&request, SERVICE, "Apply")?;
-        apply::apply(&self.0, &actor, request.into_inner()).await.map(Response::new)
+        let report = report(&self.0, &actor, request.metadata())?;
+        apply::apply(&self.0, &actor, request.into_inner(), report).await.map(Response::new)
     }
 
     async fn test_policies(
@@ -198,7 +202,8 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::RollbackRequest>,
     ) -> Result<Response<api::RollbackResponse>, Status> {
         let actor = actor(&request, SERVICE, "Rollback")?;
-        Ok(Response::new(Box::pin(history::rollback(&self.0, &actor, request.into_inner())).await?))
+        let report = report(&self.0, &actor, request.metadata())?;
+        Ok(Response::new(Box::pin(history::rollback(&self.0, &actor, request.into_inner(), report)).await?))
     }
 
     async fn check_identity_provider(

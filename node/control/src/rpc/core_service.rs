@@ -12,7 +12,7 @@ use octelium_api::{
 };
 use octelium_consensus::{Expected, State, Stored, spawn::spawn_blocking};
 use prost::Message;
-use tonic::{Code, Request, Response, Status, metadata::MetadataMap};
+use tonic::{Code, Extensions, Request, Response, Status, metadata::MetadataMap};
 use uuid::Uuid;
 
 use crate::{
@@ -24,12 +24,13 @@ use crate::{
         rejection::Rejection,
         rights::Verb,
     },
+    explain::review::report,
     identity::auth::{generate, token_end},
     notify,
     reports::budgets::{self, Read},
-    resources::paging::Query,
+    resources::{apply::report::Report, paging::Query},
     rpc::{
-        call::{actor, flag},
+        call::{actor, flag, report},
         serve::serve,
     },
 };
@@ -166,6 +167,7 @@ impl CoreApi {
     {
         let store = &self.0.store;
         let expected = if_match(request.metadata(), mode)?;
+        let mut report = report(&self.0, &actor, request.metadata())?;
         let mut object: Object = request.into_inner().into();
         self.name_by_uid(&actor, &mut object, mode);
         let (now, linter) = (store.now().system_time(), self.0.hooks.linter.clone());
@@ -174,6 +176,7 @@ impl CoreApi {
             .await
             .map_err(|_| Status::unavailable("the check was interrupted"))?;
         let done = store.change(&actor, |plan| {
+            report.begin(plan);
             let id = plan.put(&draft, mode, expected.as_ref());
             match id {
                 Some(id) => Ok(id),
@@ -182,8 +185,10 @@ impl CoreApi {
         });
         let done = done.await?;
         let object = done.object(&done.value).cloned();
-        let response = answer(object.ok_or_else(|| Status::unavailable("the resource was deleted meanwhile"))?)?;
-        Ok(with_warnings(response, &done.proposal))
+        let metadata = metadata_of(done.proposal, report).await;
+        let mut response = answer(object.ok_or_else(|| Status::unavailable("the resource was deleted meanwhile"))?)?;
+        *response.metadata_mut() = metadata;
+        Ok(response)
     }
 
     /// An update may name a resource by its uid alone.
@@ -215,6 +220,7 @@ impl CoreApi {
         actor: Actor,
     ) -> Result<Response<OperationResult>, Status> {
         let expected = if_match(request.metadata(), Mode::Update)?;
+        let mut report = report(&self.0, &actor, request.metadata())?;
         let options = request.into_inner();
         if matches!(kind, Kind::User | Kind::Service | Kind::Namespace) {
             // A grant that this node hasn't heard of must end too.
@@ -222,27 +228,35 @@ impl CoreApi {
         }
         let done = self.0.store.change(&actor, |plan| {
             let stored = actor.find(plan.state(), (Verb::Delete, kind), (&options.uid, &options.name), "")?.clone();
+            report.begin(plan);
             plan.delete(stored, "", expected.as_ref());
             Ok::<_, Rejection>(())
         });
-        Ok(with_warnings(Response::new(OperationResult {}), &done.await?.proposal))
+        let proposal = done.await?.proposal;
+        Ok(Response::from_parts(metadata_of(proposal, report).await, OperationResult {}, Extensions::new()))
     }
 }
 
-fn with_warnings<T>(mut response: Response<T>, proposal: &Proposal) -> Response<T> {
+/// What the official messages have no place for.
+async fn metadata_of(proposal: Proposal, report: Report) -> MetadataMap {
+    let mut metadata = MetadataMap::new();
     let mut bytes = 0;
     for warning in proposal.warnings() {
         bytes += warning.len();
         let is_full = bytes > WARNING_BYTES_MAX;
         let text = if is_full { "more warnings are left out" } else { &warning };
         if let Ok(value) = text.replace(|sign| !matches!(sign, ' '..='~'), "?").parse() {
-            response.metadata_mut().append(status::WARNING, value);
+            metadata.append(status::WARNING, value);
         }
         if is_full {
             break;
         }
     }
-    response
+
+    if let Some(access) = report.finish(proposal).await {
+        report::add_to(&mut metadata, access);
+    }
+    metadata
 }
 
 /// What the metadata `if-match` (RFC 9110 §13.1.1, with a `resourceVersion` as the tag) asks for. The resource's own

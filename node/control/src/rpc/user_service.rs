@@ -2,16 +2,16 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use octelium_actors::router::Routes;
+use octelium_actors::{login::edition, router::Routes};
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, compose,
     core::service::spec::Mode,
     long_form,
     meta::{GetOptions, Metadata, ObjectReference},
     name,
     user::{
         Approval, ApprovalList, ConnectRequest, ConnectResponse, DecideApprovalRequest, DisconnectRequest,
-        DisconnectResponse, GetApprovalRequest, GetStatusRequest, GetStatusResponse, ListApprovalRequest,
+        DisconnectResponse, GetApprovalRequest, GetStatusRequest, GetStatusResponse, KeyAccess, ListApprovalRequest,
         ListNamespaceOptions, ListServiceOptions, Namespace, NamespaceList, Service, ServiceList,
         SetServiceConfigsRequest, SetServiceConfigsResponse, decide_approval_request, get_status_response as of_status,
         main_service_server::MainService, namespace, service, set_service_configs_response,
@@ -81,6 +81,16 @@ fn credential_of(session: &Stored) -> Option<ObjectReference> {
     Some(ObjectReference { uid: by.uid.clone(), name: by.name.clone(), ..ObjectReference::default() })
 }
 
+fn key_of(view: &CallerView) -> Option<KeyAccess> {
+    let reference = view.session.status()?.credential_ref.as_ref()?;
+    let Object::Credential(key) = &view.state.get(Kind::Credential, &reference.uid)?.object else { return None };
+    Some(KeyAccess {
+        may_administer: view.session.principal.has_roles(),
+        grants: view.session.credential.grants.to_vec(),
+        ..compose::key::access(key, edition(&view.state))?
+    })
+}
+
 fn mode_of(stored: &Stored) -> service::spec::Type {
     let mode = match &stored.object {
         Object::Service(service) => service.spec.as_ref().map_or(Mode::Unset, long_form::mode),
@@ -124,7 +134,10 @@ serve!(impl MainService for UserApi {
         let ends = view.session.credential.expires_unix;
         Ok(Response::new(GetStatusResponse {
             domain: self.0.store.domain.to_string(),
-            cluster: Some(of_status::Cluster { metadata: cluster.map(|cluster| metadata(&cluster.object)) }),
+            cluster: Some(of_status::Cluster {
+                metadata: cluster.map(|cluster| metadata(&cluster.object)),
+                edition: edition(&view.state).number(),
+            }),
             user: Some(of_status::User {
                 metadata: Some(metadata(&user.object)),
                 spec: Some(of_status::user::Spec { email: spec.email, r#type: spec.r#type }),
@@ -138,6 +151,7 @@ serve!(impl MainService for UserApi {
                     is_connected: view.session.connection.is_some(),
                     credential_ref: ends.and_then(|_| credential_of(session)),
                     credential_expires_at: ends.map(|seconds| Timestamp { seconds, nanos: 0 }),
+                    key: key_of(&view),
                 }),
             }),
         }))

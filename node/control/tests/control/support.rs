@@ -104,7 +104,10 @@ impl Cluster {
         let hooks = Hooks { clock: Clock { wall, monotonic: Arc::new(monotonic) }, ..Hooks::default() };
         let control = Control::new(replica.clone(), views.clone(), sealing.clone(), DOMAIN, PUBLIC_URL, hooks);
         let root_token = control
-            .bootstrap(vec![("ca/key".to_owned(), format!("a key {}", Uuid::new_v4()).into_bytes().into())])
+            .bootstrap(
+                Default::default(),
+                vec![("ca/key".to_owned(), format!("a key {}", Uuid::new_v4()).into_bytes().into())],
+            )
             .await
             .unwrap();
         Self { control, replica, views, root_token, supervisor, sealing, ahead, error, directory }

@@ -1,6 +1,7 @@
 //! Changes that a form makes: all or none, once, and only to the versions that the visitor has seen.
 
 use futures_util::future::join_all;
+use http::HeaderMap;
 use octelium_api::{
     Kind, Object,
     control::{ApplyRequest, Change, Result as Applied, change},
@@ -14,6 +15,7 @@ use tonic::Code;
 use super::{
     Console,
     api::{self, Failure},
+    editor::access::comparing,
     form::SENT_BEFORE,
     owner::Owner,
 };
@@ -119,15 +121,20 @@ impl Console {
     /// Makes the changes. The same form gets the same results again, without a second effect.
     pub(super) async fn apply(&self, changes: Vec<Change>) -> Result<Vec<Applied>, Refused> {
         let (request_id, _) = self.request_id()?;
-        self.send_changes(ApplyRequest { request_id, changes, ..Default::default() }).await
+        self.send_changes(ApplyRequest { request_id, changes, ..Default::default() }, comparing()).await
     }
 
     /// What [`Self::apply`] would do.
     pub(super) async fn dry_run(&self, changes: Vec<Change>) -> Result<Vec<Applied>, Refused> {
-        self.send_changes(ApplyRequest { dry_run: true, changes, ..Default::default() }).await
+        self.send_changes(ApplyRequest { dry_run: true, changes, ..Default::default() }, comparing()).await
     }
 
-    async fn send_changes(&self, request: ApplyRequest) -> Result<Vec<Applied>, Refused> {
+    /// The same for a page that compares access itself.
+    pub(super) async fn check(&self, changes: Vec<Change>) -> Result<Vec<Applied>, Refused> {
+        self.send_changes(ApplyRequest { dry_run: true, changes, ..Default::default() }, HeaderMap::new()).await
+    }
+
+    async fn send_changes(&self, request: ApplyRequest, metadata: HeaderMap) -> Result<Vec<Applied>, Refused> {
         let mut asking = Vec::new();
         for (index, change) in request.changes.iter().enumerate() {
             asking.push(self.objection(index, change));
@@ -136,7 +143,10 @@ impl Console {
         if !objections.is_empty() {
             return Err(Failure::new(Code::FailedPrecondition, objections.join("; ")).into());
         }
-        Ok(self.call(api::APPLY, request).await?.results)
+
+        let response = self.call_with(api::APPLY, request, metadata).await?;
+        self.show_access(response.access);
+        Ok(response.results)
     }
 
     /// Why the console leaves this resource to its owner. The API allows changes of what came from Git, since Git's own pipeline makes them.

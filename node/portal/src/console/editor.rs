@@ -3,7 +3,7 @@
 //! Nothing is kept between the steps. Each form carries the text and the versions that the visitor has seen, so any node can take the
 //! next step, and the API refuses to overwrite any other version. That leads to the page of the [`conflict`].
 
-mod access;
+pub(super) mod access;
 mod conflict;
 mod draft;
 pub mod examples;
@@ -143,7 +143,7 @@ pub(crate) async fn act(console: &Console) -> Outcome {
     };
     let changes = items.iter().map(Item::change).collect();
     let is_confirmed = matches!(step.as_str(), "apply" | "confirm-delete");
-    let outcome = if is_confirmed { console.apply(changes).await } else { console.dry_run(changes).await };
+    let outcome = if is_confirmed { console.apply(changes).await } else { console.check(changes).await };
     match outcome {
         Ok(results) if is_confirmed => Ok(preview::applied(console, &results)),
         Ok(results) => Box::pin(preview::show(console, draft, &items, results)).await,

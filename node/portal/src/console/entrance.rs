@@ -177,7 +177,9 @@ async fn show(visit: &mut Visit) -> Outcome {
     let (path, query, now_unix) = (visit.request.path.clone(), visit.request.query.clone(), visit.logins.now_unix());
     let (logins, section, form) = (visit.logins.clone(), wanted.section, Form::parse(&visit.request.body));
     let notes = Default::default();
-    let mut console = Console { api, caller, logins, path, section, query, form, now_unix, surroundings, notes };
+    let access = Default::default();
+    let mut console =
+        Console { api, caller, logins, path, section, query, form, now_unix, surroundings, notes, access };
     // The call gives the denial a record, by whose ID it can be explained.
     if !is_open
         && let Some(section) = sections::ALL.iter().find(|section| section.path == wanted.path)

@@ -19,6 +19,7 @@ mod page;
 mod place;
 pub mod provider;
 pub mod publish;
+pub mod require;
 pub mod secret;
 pub mod sign_on;
 pub mod team;

@@ -8,6 +8,7 @@ use super::{
     Console,
     api::Failure,
     chart::Html,
+    editor::access::AccessChanges,
     sections::Section,
     text::{self, Prose},
 };
@@ -55,6 +56,7 @@ struct Frame<'a> {
     update_seconds: u32,
     notes: Vec<Note>,
     content: Html,
+    access: Option<AccessChanges>,
 }
 
 #[derive(Template)]
@@ -82,6 +84,7 @@ impl Console {
             update_seconds,
             notes: std::mem::take(&mut *self.notes.lock()),
             content: Html::of(content),
+            access: self.access.lock().take(),
         };
         page::html_allowing(StatusCode::OK, &self.surroundings.origin, "; connect-src 'self'", &frame)
     }

@@ -234,7 +234,11 @@ async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Ou
             let request = |common, search| ListCredentialOptions { common, search, ..Default::default() };
             let may_revoke = console.may(api::DELETE_CREDENTIAL).await;
             let list = lists::read(console, api::LIST_CREDENTIAL, lists::BY_NAME, request).await?;
-            (list.items.into_iter().map(|key| Row::key(key, now)).collect(), list.list_response_meta, may_revoke)
+            (
+                list.items.into_iter().map(|key| Row::key(key, console.logins.edition(), now)).collect(),
+                list.list_response_meta,
+                may_revoke,
+            )
         }
     };
     let (search, may_lock) = (console.parameter("q"), !tab.locking.is_empty() && console.may(api::SET_LOCK).await);

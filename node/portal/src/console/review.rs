@@ -62,12 +62,22 @@ struct Grant {
     through: String,
     rule: String,
     condition: String,
+    /// In place of the condition, unless it is empty.
+    summary: String,
 }
 
 fn request(console: &Console) -> Result<ListAccessRequest, Failure> {
-    let [service, user, team] = ["service", "user", "team"].map(|name| console.parameter(name));
+    let [service, user, team, model] = ["service", "user", "team", "model"].map(|name| console.parameter(name));
     let unused_since = days::start(console, "unused")?;
-    Ok(ListAccessRequest { service, user, team, with_last_uses: true, unused_since, ..ListAccessRequest::default() })
+    Ok(ListAccessRequest {
+        service,
+        user,
+        team,
+        model,
+        with_last_uses: true,
+        unused_since,
+        ..ListAccessRequest::default()
+    })
 }
 
 pub(crate) async fn show(console: &Console) -> Outcome {
@@ -85,7 +95,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     let (mut holders, mut room, mut after) = (Vec::new(), Room(PAGE_BYTES), &found.next_page_token);
     for holder in &found.holders {
         let shown = Holder::of(console, holder, GRANTS_MAX[usize::from(!request.user.is_empty())]);
-        let fits = shown.grants.iter().all(|it| room.takes(200, &[&it.services, &it.rule, &it.condition]));
+        let fits = shown.grants.iter().all(|it| room.takes(200, &[&it.services, &it.rule, &it.condition, &it.summary]));
         holders.push(shown);
         if !fits && holders.len() < found.holders.len() {
             after = &holder.name;
@@ -93,8 +103,13 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         }
     }
     let unused = console.parameter("unused");
-    let filters =
-        [("service", &*request.service), ("user", &*request.user), ("team", &*request.team), ("unused", &*unused)];
+    let filters = [
+        ("service", &*request.service),
+        ("user", &*request.user),
+        ("team", &*request.team),
+        ("model", &*request.model),
+        ("unused", &*unused),
+    ];
     let content = Review {
         is_of_api: request.service == API_SERVICE,
         holders,
@@ -122,6 +137,7 @@ impl Holder {
             through: grant.through.clone(),
             rule: text::cut(&grant.rule, 200),
             condition: text::cut(&grant.condition, 600),
+            summary: text::cut(&grant.summary, 600),
         });
         let about = if holder.email.is_empty() { &holder.display_name } else { &holder.email };
         Self {

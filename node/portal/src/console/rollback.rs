@@ -14,6 +14,7 @@ use super::{
     changes::Entry,
     chart::Html,
     difference::PAGE_BYTES_MAX,
+    editor::access::comparing,
     frame,
     owner::Owner,
     text::Room,
@@ -75,7 +76,7 @@ pub fn reason(failure: &Failure) -> &str {
 }
 
 pub(crate) async fn show(console: &Console) -> Outcome {
-    let planned = match console.call(api::ROLLBACK, request(console, true)).await {
+    let planned = match console.call_with(api::ROLLBACK, request(console, true), comparing()).await {
         Ok(planned) => planned,
         Err(failure) => return refused(console, failure),
     };
@@ -90,7 +91,7 @@ pub(crate) async fn act(console: &Console) -> Outcome {
     let acting = async {
         console.call(api::ROLLBACK, request(console, true)).await?;
         console.once().await?;
-        console.call(api::ROLLBACK, request(console, false)).await
+        console.call_with(api::ROLLBACK, request(console, false), comparing()).await
     };
     match acting.await {
         Ok(done) => {
@@ -102,6 +103,7 @@ pub(crate) async fn act(console: &Console) -> Outcome {
 }
 
 fn page(console: &Console, title: &str, response: RollbackResponse, fields: Option<Html>) -> crate::Response {
+    console.show_access(response.access);
     response.warnings.into_iter().take(RESOURCES_MAX).for_each(|warning| console.warn(warning));
     let revision = Revision { rollback_of: String::new(), ..response.revision.unwrap_or_default() };
     let entry = Entry::of(&revision, (usize::MAX, usize::MAX), &mut Room(PAGE_BYTES_MAX), console.now_unix());

@@ -36,6 +36,7 @@ struct Query {
     id: String,
     service: String,
     user: String,
+    key: String,
     task: String,
     view: String,
     shared: Filters,
@@ -78,10 +79,10 @@ pub(crate) async fn show(console: &Console) -> Outcome {
 
 impl Query {
     fn read(console: &Console) -> Self {
-        let [text, id, service, user, task, view] =
-            ["q", "id", "service", "user", "task", "view"].map(|name| console.parameter(name));
+        let [text, id, service, user, key, task, view] =
+            ["q", "id", "service", "user", "key", "task", "view"].map(|name| console.parameter(name));
         let (id, service) = (records::pasted_id(&id), words::service(&service).to_owned());
-        Self { text, id, service, user, task, view, shared: Filters::read(|name| console.parameter(name)) }
+        Self { text, id, service, user, key, task, view, shared: Filters::read(|name| console.parameter(name)) }
     }
 
     fn is_filtered(&self) -> bool {
@@ -100,6 +101,7 @@ impl Query {
         filter.decision.clone_from(&self.id);
         filter.service.clone_from(&self.service);
         filter.user.clone_from(&self.user);
+        filter.key = self.key.to_lowercase();
         filter.task.clone_from(&self.task);
         filter.shadow = self.shared.outcome == "shadow";
         if self.view == "all" {

@@ -91,6 +91,7 @@ pub fn links(console: &Console, of: &Explanation) -> Vec<(&'static str, String)>
         ("The task", "/console/tasks", &task, super::tasks::link(&task)),
         ("The Service", "/console/services", &of.service, service_link(&of.service)),
         ("This User's traffic", "/console/traffic", &of.user, url("/console/traffic", &[("user", &of.user)])),
+        ("This key's traffic", "/console/traffic", &of.key, url("/console/traffic", &[("key", &of.key)])),
     ];
     let links = links.into_iter().filter(|(_, path, name, _)| !name.is_empty() && console.surroundings.has(path));
     let hides_service = of.withheld.iter().any(|method| method == "GetService");

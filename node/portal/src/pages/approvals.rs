@@ -101,7 +101,8 @@ fn row(approval: &Approval, now: i64) -> Row {
 
 fn step(step: &Step, user: &str) -> (String, String, String) {
     let who = if step.group.is_empty() { user.to_owned() } else { format!("A member of {}", step.group) };
-    let rule = if step.rule.is_empty() { "A rule".to_owned() } else { format!("The rule {}", step.rule) };
+    let noun = if octelium_api::require::is_rule_name(&step.rule) { "requirement" } else { "rule" };
+    let rule = if step.rule.is_empty() { "A rule".to_owned() } else { format!("The {noun} {}", step.rule) };
     let how = if step.require_passkey { ", with a passkey" } else { "" };
     (who + how, format!("{rule} of {}", step.policy.replace('`', "")), step.approved_by.clone())
 }

@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use askama::Template;
 use octelium_actors::{router::Access, sessions::SessionEntry};
 use octelium_api::{
-    core::{Credential, scope},
+    compose::key::{access, personal_services},
+    core::Credential,
+    edition::Edition,
     name,
     team::Team,
 };
@@ -54,6 +56,8 @@ struct Row {
     label: String,
     /// Empty for a key that an administrator made.
     services: String,
+    /// Its scope and grants, in words.
+    access: String,
     /// Empty unless the key names a Group that the person is in.
     payer: String,
     /// Empty unless the key is for one team.
@@ -62,18 +66,15 @@ struct Row {
     expires: String,
 }
 
-fn row(key: Credential, session: &SessionEntry, now: i64) -> Row {
+fn row(key: Credential, session: &SessionEntry, edition: Edition, now: i64) -> Row {
+    let services = personal_services(&key);
+    let access = access(&key, edition).as_ref().map(words::key_access).unwrap_or_default();
     let (metadata, status) = (key.metadata.unwrap_or_default(), key.status.unwrap_or_default());
-    let services = status.scopes.iter().filter_map(|scope| match &scope.r#type {
-        Some(scope::Type::Service(scope::Service { r#type: Some(scope::service::Type::Filter(filter)) })) => {
-            Some(words::service(&[&filter.names[..], &filter.namespaces].concat().join(".")).to_owned())
-        }
-        _ => None,
-    });
     let spec = key.spec.unwrap_or_default();
     Row {
         payer: session.user.group_names().find(|group| *group == spec.payer).unwrap_or_default().to_owned(),
-        services: services.collect::<Vec<_>>().join(", "),
+        services: Vec::from_iter(services.iter().map(|name| words::service(name))).join(", "),
+        access,
         label: if metadata.display_name.is_empty() { metadata.name.clone() } else { metadata.display_name },
         name: metadata.name,
         team: spec.team,
@@ -104,7 +105,12 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<St
     let listed: BTreeSet<_> = found.take(CHOICES_MAX).chain(names.filter(|name| **name == chosen)).collect();
     let page = Keys {
         frame: Frame::tab(visit, "Keys", PATH),
-        rows: visit.logins.keys(session).into_iter().map(|key| row(key, session, now)).collect(),
+        rows: visit
+            .logins
+            .keys(session)
+            .into_iter()
+            .map(|key| row(key, session, visit.logins.edition(), now))
+            .collect(),
         life: visit.logins.personal_key_life().map(|life| words::span(life.as_secs())),
         needs_proof: !visit.has_recent_proof(session),
         services: listed.into_iter().map(|name| (name.clone(), words::service(name).to_owned())).collect(),

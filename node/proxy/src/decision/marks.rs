@@ -101,6 +101,18 @@ pub(crate) async fn add(proxy: &Proxy, exchange: &mut Exchange, due: &[Arc<str>]
     Ok(())
 }
 
+/// Gives the caller the marks of what its request resumes. Unlike those that rules set, they count for this request too.
+pub(crate) async fn inherit(proxy: &Proxy, exchange: &mut Exchange, due: &[Arc<str>]) -> Result<(), Rejection> {
+    let Some(session) = exchange.session() else { return Ok(()) };
+    if due.iter().all(|mark| session.marks().iter().any(|known| *known.mark == **mark)) {
+        return Ok(());
+    }
+
+    catch_up(proxy, exchange).await?;
+    add(proxy, exchange, due).await?;
+    catch_up(proxy, exchange).await
+}
+
 /// Returns those of `due` that are new. The node must have caught up.
 pub(crate) async fn store(
     proxy: &Proxy,
@@ -112,7 +124,7 @@ pub(crate) async fn store(
         return Ok(Vec::new());
     }
     let Some((session, owner)) = session.and_then(|session| Some((session, session.marks_owner()?))) else {
-        let cause = "A rule marks this request, but a JWT, a certificate or an anonymous caller can't carry a mark. \
+        let cause = "A rule or a resumed conversation marks this request, but a JWT, a certificate or an anonymous caller can't carry a mark. \
                      Use the token of a task or a log-in, or an API key.";
         return Err(Rejection::new(Code::MarkRefused, cause));
     };

@@ -33,7 +33,7 @@ use super::{
     view_age::ViewAge,
 };
 use crate::{
-    exchange::{Caller, Exchange, Request},
+    exchange::{Caller, Exchange, Outcome, Request},
     respond::{Code, Rejection},
     share,
 };
@@ -268,7 +268,7 @@ pub fn identify(
                     let session = verifier.bearer.get(&text, providers, &sessions.issuers(), now_unix);
                     session.map(with_its_token).ok_or_else(String::new)
                 }
-                None => of_token(&text, routes, sessions, verifier, now_unix),
+                None => of_token(&text, routes, sessions, verifier, now_unix, &mut exchange.outcome),
             },
             Shown::Cookie(text) => {
                 is_cookie = true;
@@ -387,6 +387,7 @@ fn of_token(
     sessions: &Sessions,
     verifier: &TokenVerifier,
     now_unix: i64,
+    outcome: &mut Outcome,
 ) -> Result<(Arc<SessionEntry>, LiveToken), String> {
     let token = verifier.verify(text, routes, now_unix)?;
     let entry = sessions.get(token.subject);
@@ -394,7 +395,10 @@ fn of_token(
     match checked.as_ref().map(|(entry, _)| &entry.root().key) {
         Ok(None) => {}
         Ok(Some(key)) => sessions.key_uses.report(key, now_unix),
-        Err(_) => verifier.forget(text),
+        Err(_) => {
+            outcome.refused_session = sessions.get(token.subject);
+            verifier.forget(text);
+        }
     }
     checked.map_err(str::to_owned)
 }

@@ -14,7 +14,7 @@ use octelium_plugins::buffer;
 use octelium_translate::agent_messages;
 use percent_encoding::percent_decode_str;
 
-use super::{Call, ModelContext, conversations};
+use super::{Call, ModelContext, conversations, stored::resumed};
 use crate::{
     Proxy,
     exchange::{Exchange, Request, Target},
@@ -156,6 +156,9 @@ pub(crate) async fn read(
     if !route.endpoint.names_model() && !may_have_items {
         let model = if route.endpoint.is_list() { route.model().into() } else { Arc::default() };
         call.prompt.get_or_init(|| Rc::new(Prompt { model, end_user, ..Prompt::default() }));
+        if let Some(proxy) = proxy.filter(|proxy| resumed::may_inherit(proxy, &call, exchange)) {
+            Box::pin(resumed::inherit(proxy, &call, exchange)).await?;
+        }
         return Ok(());
     }
     let has_type = |request: &Request, wanted: &[u8]| {
@@ -201,6 +204,9 @@ pub(crate) async fn read(
     }
     call.prompt.get_or_init(|| prompt.clone());
     exchange.request.buffered = Some(bytes);
+    if let Some(proxy) = proxy.filter(|proxy| resumed::may_inherit(proxy, &call, exchange)) {
+        Box::pin(resumed::inherit(proxy, &call, exchange)).await?;
+    }
     check_limits(&prompt, service)
 }
 

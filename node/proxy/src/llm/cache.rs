@@ -18,9 +18,16 @@ use octelium_plugins::{
     rate_limit,
 };
 use octelium_translate::Way;
+use prost::Message;
 use serde_json::json;
 
-use super::{Call, ModelContext, admit, attempts::receive::set_type, outgoing::OF_FORMAT, plan::Plan, stored::Sealing};
+use super::{
+    Call, ModelContext, admit,
+    attempts::receive::set_type,
+    outgoing::OF_FORMAT,
+    plan::Plan,
+    stored::{Sealing, provenance},
+};
 use crate::{exchange::Exchange, inbound::body, plugins, share};
 
 const X_CACHE: HeaderName = HeaderName::from_static("x-cache");
@@ -112,8 +119,9 @@ async fn place(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &By
         _ if is_personal => rate_limit::sharer(caller, &request.peer.ip),
         _ => "".into(),
     };
-    let owner =
-        exchange.session().filter(|_| may_be_owned(recognized, plan)).map_or("", |session| &session.user.reference.uid);
+    let owner = exchange.session().filter(|_| may_be_owned(recognized, plan));
+    let provenance = provenance::of(proxy, owner).await.ok()?.encode_to_vec();
+    let owner = owner.map_or("", |session| &session.user.reference.uid);
     let edits = &exchange.outcome.effects.edits;
     let headers = edits.applied(&request.headers);
     let formats = OF_FORMAT.map(|name| headers.get_all(name).collect::<Vec<_>>().join(&b','));
@@ -123,12 +131,12 @@ async fn place(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &By
         [&*cache.name, scope.as_deref()?, &*user, owner, config, request.target.as_str(), edits.target().unwrap_or("")];
     let texts = texts.into_iter().map(str::as_bytes).chain([digest.as_ref(), &flags[..]]);
     let reasoning = super::amend::reasoning(request).map(|amount| format!("{amount:?}")).unwrap_or_default();
-    let texts = texts.chain([reasoning.as_bytes()]);
+    let texts = texts.chain([reasoning.as_bytes(), &provenance[..]]);
     let texts = texts.chain(formats.iter().map(Vec::as_slice)).chain(targets.iter().map(String::as_bytes));
     Some(Place::new(&proxy.views.cache, route.cache.as_ref()?, texts))
 }
 
-/// Whether the response may have owned IDs, which work for no other User.
+/// Whether the response may have owned IDs, which work for no other User, and have their maker's stamp.
 fn may_be_owned(recognized: &Recognized, plan: &Plan) -> bool {
     let mut models = plan.candidates.iter().map(|candidate| candidate.provider.facts.parameters);
     Sealing::is_needed(recognized, &plan.prompt, false)

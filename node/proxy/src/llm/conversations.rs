@@ -2,8 +2,9 @@
 //!
 //! [`expand`] puts the stored history into a request before anything judges it, and [`recorder`] stores the response after the
 //! guards. [`routes`] retrieves and deletes. [`store`] is one node's disk, [`replication`] reaches those of the others
-//! with the messages of [`wire`], and [`repair`] restores lost copies.
+//! with the messages of [`wire`], and [`repair`] restores lost copies. A [`label`] says which of a User's callers made a response.
 
+mod label;
 pub(super) mod recorder;
 mod repair;
 mod replication;
@@ -11,7 +12,7 @@ pub(super) mod routes;
 mod store;
 mod wire;
 
-use std::{collections::BTreeMap, pin::pin};
+use std::{cell::RefCell, collections::BTreeMap, pin::pin};
 
 use bytes::Bytes;
 use octelium_actors::router::Route;
@@ -22,7 +23,10 @@ use octelium_records::sealed::{Hash, hash};
 use octelium_translate::conversation::{self, ExpandError, Key, References, Stored};
 
 pub use self::replication::Conversations;
-use super::{Call, stored::Owner};
+use super::{
+    Call,
+    stored::{Owner, provenance, resumed::Resumed},
+};
 use crate::{
     Proxy,
     decision::in_flight,
@@ -115,8 +119,12 @@ pub(super) async fn expand(
     let lookup = proxy.conversations.get(scope.owner, hashes.clone(), previous.map(|key| scope.key(key)));
     let mut found = in_flight::or_revoked(exchange, pin!(lookup)).await?;
     let length = sent.len() + found.records.values().map(wire::Record::bytes).sum::<usize>();
+    let lineage = provenance::lineage(proxy, exchange.session());
+    let mut mark_sets = Vec::new();
     let stored = keys.into_iter().zip(hashes).filter_map(|(key, hash)| {
-        found.records.remove(&hash).map(|record| (key, Stored { json: record.json, input: record.items }))
+        let record = found.records.remove(&hash)?;
+        mark_sets.push(label::mark_set(&record.json, &lineage)?);
+        Some((key, Stored { json: record.json, input: record.items }))
     });
     let stored: BTreeMap<_, _> = stored.collect();
     // It doesn't wait for room, since it would hold what other nodes have sent without counting it.
@@ -129,14 +137,21 @@ pub(super) async fn expand(
     let owner = if has_summary { Owner::of(proxy, exchange, &route).await? } else { None };
     let sent = sent.clone();
     let work = move || {
+        let resumed = RefCell::new(Resumed::of(mark_sets));
         let open = |sealed: &[u8]| {
-            let opened = owner.as_ref()?.open(str::from_utf8(sealed).ok()?)?;
-            opened.raw.strip_prefix(SUMMARY_LABEL).map(str::to_owned)
+            // The caller holds the summary itself, perhaps in an earlier task's transcript.
+            let opened = owner.as_ref()?.open_of_user(str::from_utf8(sealed).ok()?)?;
+            let summary = opened.raw.strip_prefix(SUMMARY_LABEL)?.to_owned();
+            resumed.borrow_mut().add(opened);
+            Some(summary)
         };
-        conversation::expand(&sent, &stored, &open, bytes_max)
+        conversation::expand(&sent, &stored, &open, bytes_max).map(|expanded| (expanded, resumed.take()))
     };
     let error = match body::offload_work(exchange.request.owner(), length, work).await? {
-        Ok(expanded) => return Ok(Some(buffer::counted(expanded.into(), reservation)?)),
+        Ok((expanded, resumed)) => {
+            resumed.pass_marks(proxy, exchange).await?;
+            return Ok(Some(buffer::counted(expanded.into(), reservation)?));
+        }
         Err(error) => error,
     };
     let missing = |code| {

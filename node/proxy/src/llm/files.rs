@@ -18,7 +18,12 @@ mod provider;
 mod rate_limits;
 mod upload;
 
-use std::{cell::Cell, pin::pin, rc::Rc, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    pin::pin,
+    rc::Rc,
+    sync::Arc,
+};
 
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::{
@@ -34,11 +39,16 @@ use octelium_llm::{Endpoint, Protocol, Recognized};
 use octelium_policy::{Context, Value};
 
 use self::input::Input;
-use super::{Call, ModelContext, attempts::receive::set_type, failed::Failed, stored::Owner};
+use super::{
+    Call, ModelContext,
+    attempts::receive::set_type,
+    failed::Failed,
+    stored::{Owner, provenance, resumed::Resumed},
+};
 use crate::{
     Now, Proxy, RouteContext,
     decision::in_flight,
-    exchange::Exchange,
+    exchange::{Caller, Exchange},
     inbound::body,
     respond::{Code, Rejection},
 };
@@ -52,11 +62,14 @@ struct Files {
     config: Option<Arc<EffectiveConfig>>,
     models: Arc<Models>,
     owner: Owner,
+    /// Begins that of each record which the caller reaches.
+    lineage: Vec<String>,
     /// A copy, so that the original can be watched for revocation meanwhile.
     exchange: Exchange,
     /// The caller's, as plugins have left them.
     headers: octelium_http::Headers,
     reserver: body::Reserver,
+    marked_caller: RefCell<Option<Caller>>,
     /// The decision that has denied a line.
     denial: Cell<Option<AccessDecision>>,
 }
@@ -75,9 +88,11 @@ pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Re
         config: exchange.outcome.config.clone(),
         models: models.clone(),
         owner: owner.ok_or_else(|| Rejection::new(Code::ControlUnavailable, "not all nodes are upgraded"))?,
+        lineage: provenance::lineage(proxy, exchange.session()),
         exchange: Exchange::child(exchange.request.copy(), exchange.caller.clone()),
         headers,
         reserver: body::Reserver::of(&exchange.request),
+        marked_caller: RefCell::default(),
         denial: Cell::default(),
     });
     let mut input = Input::of_caller(std::mem::take(&mut exchange.request.body));
@@ -119,6 +134,19 @@ impl Files {
             RecordKind::Batch if self.is_anthropic() => Box::pin(self.create_inline(input)).await,
             RecordKind::Batch => Box::pin(self.create_from_file(input)).await,
         }
+    }
+
+    /// Gives the caller the marks of an object whose content it uses.
+    async fn inherit_marks(&self, object: &object::Object) -> Result<(), Rejection> {
+        let mut exchange = Exchange::child(self.exchange.request.copy(), self.exchange.caller.clone());
+        Resumed::of([object.stamp.mark_set.into()]).pass_marks(&self.proxy, &mut exchange).await?;
+        self.marked_caller.replace(exchange.caller);
+        Ok(())
+    }
+
+    /// The caller, with the marks that it has inherited.
+    fn caller(&self) -> Option<Caller> {
+        self.marked_caller.borrow().clone().or_else(|| self.exchange.caller.clone())
     }
 
     fn of_route(&self) -> RouteContext<'_> {

@@ -135,6 +135,7 @@ fn record(pending: &Pending, id: &str) -> Record {
         expires_unix: now.unix + KEPT_SECONDS,
         notes: pending.notes.clone(),
         pending: pending.number,
+        provenance: pending.provenance.clone(),
         ..Record::default()
     }
 }

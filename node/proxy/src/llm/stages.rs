@@ -22,7 +22,7 @@ use super::{
         notes::{self, Notes, outdated},
     },
     guards,
-    stored::{conversation, routes::possible_guards},
+    stored::{conversation, resumed, routes::possible_guards},
 };
 use crate::{
     Now, RouteContext,
@@ -87,6 +87,10 @@ pub(super) async fn run(
         // After the guards, which are for what callers write.
         if !cx.models.amendments.is_empty() {
             read = Box::pin(origin.edits(cx, exchange, &config, read)).await?;
+        }
+        // After the edits, whose model may set marks.
+        if resumed::may_be_marked(exchange) {
+            Box::pin(resumed::mark_conversations(cx.proxy, cx.route, call, exchange)).await?;
         }
         origin.approval(exchange).await?;
         let (body, prompt) = read;

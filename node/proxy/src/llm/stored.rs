@@ -2,12 +2,14 @@
 //!
 //! [`request`] opens those of a request, and [`affinity`] sends it to their home. [`response`] seals what a provider sends before
 //! anything else reads it. [`routes`] serves the routes that have an ID in their path, and [`conversation`] those of
-//! `/v1/conversations`.
+//! `/v1/conversations`. An ID also has its maker's [`provenance`], whose marks pass on when it is [`resumed`].
 
 mod affinity;
 pub(super) mod conversation;
+pub(super) mod provenance;
 mod request;
 mod response;
+pub(super) mod resumed;
 pub(crate) mod routes;
 
 use std::sync::Arc;
@@ -22,8 +24,8 @@ use octelium_actors::{
 };
 use octelium_http::Headers;
 use octelium_policy::{Context, Origin, Policy, Value};
-use octelium_tokens::owned::OwnerKeys;
 pub(crate) use octelium_tokens::owned::{Home, Opened, is_owned};
+use octelium_tokens::owned::{OwnerKeys, Stamp};
 
 pub(super) use self::{
     affinity::{Accounts, follow},
@@ -47,6 +49,10 @@ pub(crate) struct Owner {
     keys: Arc<OwnerKeys>,
     /// With the Service's name and not its uid, so that IDs outlast a Service that is deleted and applied again.
     binding: Arc<str>,
+    /// The caller's, which decides what it opens.
+    caller: Stamp,
+    /// That of the IDs which it seals.
+    stamp: Stamp,
     refuses_raw_ids: bool,
 }
 
@@ -61,7 +67,10 @@ impl Owner {
             keys = proxy.token_verifier.owner_keys(&proxy.routes());
         }
         let user = exchange.session().map_or("", |session| &session.user.reference.uid);
+        let stamp = provenance::stamp(&provenance::of(proxy, exchange.session()).await?);
         Ok(Some(Self {
+            caller: stamp.clone(),
+            stamp,
             keys: keys
                 .ok_or_else(|| Rejection::new(Code::ControlUnavailable, "the key of owned IDs can't be opened"))?,
             binding: [user, " ", &route.reference.name].concat().into(),
@@ -69,13 +78,27 @@ impl Owner {
         }))
     }
 
+    /// The same caller, as it reads an object with this stamp. So the IDs in that are the same for every reader.
+    pub fn reading(&self, stamp: Stamp) -> Self {
+        Self { stamp, ..self.clone() }
+    }
+
     pub fn seal(&self, home: Home, raw: &str) -> String {
-        self.keys.seal(&self.binding, home, raw, false)
+        self.keys.seal(&self.binding, &self.stamp, home, raw, false)
     }
 
     /// `None` for a text that is raw, forged or another's.
     pub fn open(&self, text: &str) -> Option<Opened> {
+        self.open_of_user(text).filter(|opened| self.reaches(opened))
+    }
+
+    /// Also opens what another caller of the same User has made.
+    pub fn open_of_user(&self, text: &str) -> Option<Opened> {
         self.keys.open(&self.binding, text)
+    }
+
+    pub fn reaches(&self, opened: &Opened) -> bool {
+        self.caller.reaches(&opened.stamp)
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod capture;
 mod json;
+mod key;
 pub(crate) mod members;
 pub(crate) mod record;
 mod task;

@@ -35,6 +35,9 @@ pub struct Summary {
     /// Whether it has lost records to damage.
     #[prost(bool, tag = "5")]
     pub is_damaged: bool,
+    /// Whether its records can be found by key. They can't if a release up to 0.5.0 has written the file or its index.
+    #[prost(bool, tag = "6")]
+    pub names_keys: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -71,12 +74,14 @@ pub struct Contents {
     first: i64,
     last: i64,
     hashes: Vec<u32>,
+    names_keys: bool,
 }
 
 impl Contents {
     /// Reads lines up to the first record whose time isn't taken.
     pub fn read(lines: &[u8], takes: &dyn Fn(i64) -> bool) -> Self {
-        let mut all = Self { bytes: 0, records: 0, first: i64::MAX, last: 0, hashes: Vec::new() };
+        let names_keys = terms::names_keys(lines);
+        let mut all = Self { bytes: 0, records: 0, first: i64::MAX, last: 0, hashes: Vec::new(), names_keys };
         // Most terms repeat, and this is cheaper than sorting them out.
         let (mut hashes, mut recent) = (Vec::new(), [None; 256]);
         for line in terms::lines(lines) {
@@ -125,6 +130,8 @@ impl Builder {
         summary.first = summary.first.min(first);
         summary.last = summary.last.max(last);
         summary.bytes += frame.len() as u64;
+        // One process writes all of a file.
+        summary.names_keys |= contents.names_keys;
     }
 
     pub fn encode(&mut self) -> Vec<u8> {

@@ -152,9 +152,14 @@ impl Store {
 
 fn needed_text<'a>(alternatives: &[Term<'a>]) -> Option<&'a str> {
     match *alternatives {
-        [term @ (Term::Id(text) | Term::User(text) | Term::Service(text) | Term::Team(text) | Term::Task(text))] => {
-            term.hash().map(|_| text)
-        }
+        [
+            term @ (Term::Id(text)
+            | Term::User(text)
+            | Term::Service(text)
+            | Term::Team(text)
+            | Term::Task(text)
+            | Term::Key(text)),
+        ] => term.hash().map(|_| text),
         _ => None,
     }
 }

@@ -5,7 +5,10 @@
 use std::sync::LazyLock;
 
 use chrono::NaiveDate;
-use memchr::{memchr, memmem::Finder};
+use memchr::{
+    memchr,
+    memmem::{self, Finder},
+};
 
 use super::SECOND;
 
@@ -14,6 +17,8 @@ const API_SERVICE: &[u8] = b"default.octelium-api";
 const PREFIX_BYTES: [usize; 7] = [0, 2, 4, 6, 8, 12, 16];
 /// The IDs and names of a chain of tasks are within this.
 const TASK_BYTES: usize = 1024;
+/// A record's version is within this.
+const VERSION_BYTES: usize = 80;
 
 /// A record's place in the order of all records, on any node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +54,8 @@ pub enum Term<'a> {
     ModelPrefix(&'a str),
     /// The ID or name of its task, or of one above that.
     Task(&'a str),
+    /// The name of its Credential.
+    Key(&'a str),
     /// It has started a task.
     TaskStart,
     /// It wasn't allowed.
@@ -79,6 +86,7 @@ enum Field {
     Ordinary = 11,
     Task = 12,
     TaskStart = 13,
+    Key = 14,
 }
 
 impl Field {
@@ -108,6 +116,7 @@ impl Term<'_> {
                 (Field::ModelPrefix, PREFIX_BYTES.iter().rev().find_map(|bytes| start.get(..*bytes))?)
             }
             Self::Task(task) => (Field::Task, task),
+            Self::Key(name) => (Field::Key, name),
             Self::TaskStart => (Field::TaskStart, ""),
             Self::Denied => (Field::Denied, ""),
             Self::Failed => (Field::Failed, ""),
@@ -227,12 +236,16 @@ pub(super) fn read(line: &[u8], hashes: &mut Vec<u32>) -> Option<i64> {
     // A plugin has ended the request. Before the address, budgets and guards have the same key.
     has_failed |= after(&keys.client, rest).is_some_and(|end| keys.plugin.find(end).is_some());
     let mut task = None;
+    let mut credential = None;
     each(&keys.object, rest, |key, object| {
         if key.ends_with(b"\"team") {
             add(Field::Team, member(&keys.uid, &object[..object.len().min(256)]));
         } else if key.ends_with(b"\"task") {
             // It is a record's last member, so no recorded body can take its place.
             task = Some(&object[..object.len().min(TASK_BYTES)]);
+        } else if key.ends_with(b"\"key") {
+            // Only `task` follows it.
+            credential = object.strip_prefix(keys.name.needle());
         } else if task.is_some() && key.ends_with(b"\"start") {
             add(Field::TaskStart, b"");
         } else if key.ends_with(b"\"response") {
@@ -241,6 +254,9 @@ pub(super) fn read(line: &[u8], hashes: &mut Vec<u32>) -> Option<i64> {
             has_failed |= key.ends_with(b"\"error");
         }
     });
+    if let Some(name) = credential {
+        add(Field::Key, text(name));
+    }
     if let Some(task) = task {
         for key in [&keys.id, &keys.name] {
             each(key, task, |_, value| add(Field::Task, text(value)));
@@ -271,6 +287,11 @@ pub(super) fn read(line: &[u8], hashes: &mut Vec<u32>) -> Option<i64> {
         [(Field::Denied, is_denied), (Field::Failed, has_failed), (Field::Shadow, keys.shadow.find(rest).is_some())];
     marks.into_iter().filter(|(_, is_so)| *is_so).for_each(|(field, _)| add(field, b""));
     parse_time(common)
+}
+
+/// Whether the release that has written these lines names keys in records.
+pub(super) fn names_keys(lines: &[u8]) -> bool {
+    memmem::find(&lines[..lines.len().min(VERSION_BYTES)], br#""recordVersion":"#).is_some()
 }
 
 /// Each line with its end.

@@ -100,6 +100,24 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+fn records_are_found_by_key_and_older_files_are_told_apart() {
+    let directory = tempdir().unwrap();
+    let store = open(directory.path());
+    add(&store, USERS, 1, START);
+    store.close_now().unwrap();
+
+    let body = r#""http":{"bodyMap":{"key":{"name":"other"}}}"#;
+    let line = record(2, START + SECOND, body, r#","key":{"name":"ci","scope":{}},"task":{"name":"job"}"#);
+    store.push(USERS, line.replacen('{', r#"{"recordVersion":"2","#, 1).as_bytes());
+    store.close_now().unwrap();
+
+    let store = open(directory.path());
+    assert_eq!(find(&store, &[Term::Key("ci"), Term::Task("job")]), [2]);
+    assert!(find(&store, &[Term::Key("other")]).is_empty());
+    assert_eq!(store.keyless_until(), Some(START));
+}
+
+#[test]
 fn files_of_version_1_are_searched_with_their_index() {
     let (directory, fixture) =
         (tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/access-1"));

@@ -1,5 +1,7 @@
 //! Lists of `KeyValue`: attributes, and the members of a map.
 
+use std::sync::{Arc, OnceLock};
+
 use serde_json::Value;
 
 use super::protobuf::{Writer, delimited};
@@ -45,6 +47,16 @@ impl<'a> Attributes<'a> {
         let mut encoded = Vec::new();
         Writer(&mut encoded).message(VALUE, |value| map(value, members));
         encoded
+    }
+
+    /// A map that is encoded once, and then copied with its key. One `cache` serves one place in a record.
+    pub fn cached_map(&mut self, key: &str, cache: &OnceLock<Arc<[u8]>>, members: impl FnOnce(&mut Self)) {
+        if let Some(pair) = cache.get() {
+            return self.out.0.extend_from_slice(pair);
+        }
+        let start = self.out.0.len();
+        self.map(key, members);
+        cache.get_or_init(|| self.out.0[start..].into());
     }
 
     /// A map that was encoded before.

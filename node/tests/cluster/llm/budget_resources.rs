@@ -242,7 +242,7 @@ async fn mistakes_are_refused_or_warned_of() {
     assert_eq!(
         gateway.api.apply(&unknown).await.results[0].warnings,
         [
-            "spec.services[1]: there is no Service `ia.default`, so this has no effect yet",
+            "spec.services[1]: there is no Service `ia.default`, so this has no effect yet; did you mean `ai.default`?",
             "spec.exceptions[0].user: there is no User `anne`, so this has no effect yet",
         ]
     );

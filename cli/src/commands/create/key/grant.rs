@@ -1,9 +1,9 @@
-//! What a key of `--model` or `--service` reaches, and what would keep it from working there.
+//! What a key of `--service`, `--model` or `--tool` reaches, and what would keep it from working there.
 
 use anyhow::bail;
 use octelium_api::{
-    Kind, Object,
-    control::{ExplainRequestRequest, ListPricesRequest, SampleCaller, SampleRequest, explanation::Verdict},
+    Kind, Object, compose,
+    control::ListPricesRequest,
     core::{
         Service,
         service::{
@@ -18,13 +18,13 @@ use octelium_api::{
         },
     },
     llm::{self, catalog},
-    long_form, name,
+    long_form, mcp, name,
     origin::Origin,
     suggest::did_you_mean,
     team::{self, Team},
 };
 
-use super::Arguments;
+use super::{Arguments, trial::serves_tools};
 use crate::{
     commands::create::{self, change, model_service},
     exit::{self, Exit},
@@ -41,23 +41,26 @@ struct Candidate {
     served: Vec<String>,
     /// The models of the team's share; empty for all.
     shared: Vec<String>,
+    /// Whether it has MCP tools, or may have them.
+    has_tools: bool,
 }
 
-/// Returns the name of the key's Service.
+/// Returns the names of the key's Services.
 ///
 /// # Errors
-/// If none or several serve its models, or it could never call one of them.
-pub(crate) async fn service(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<String> {
-    let (all, models) = (Box::pin(candidates(cluster, arguments)).await?, &arguments.model);
+/// If it is unclear which serve its models or tools, or it could never call one of them.
+pub(crate) async fn services(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<String>> {
+    let all = Box::pin(candidates(cluster, arguments)).await?;
+    let models = &arguments.model;
     let hint = |model: &str| {
         let names = all.iter().flat_map(|it| it.served.iter().filter(move |name| team::covers(&it.shared, name)));
         did_you_mean(model, names.map(String::as_str).filter(|name| !name.ends_with('*')))
     };
     if let Some(model) = models.iter().find(|model| all.iter().all(|it| it.entry(model).is_none())) {
-        let place = match (&arguments.service, arguments.team()) {
-            (Some(service), _) => format!(" for this key at Service `{service}`"),
-            (None, Some(team)) => format!(" among the Services and shares of team `{team}`"),
-            (None, None) => String::new(),
+        let place = match (arguments.service.as_slice(), arguments.team()) {
+            ([], Some(team)) => format!(" among the Services and shares of team `{team}`"),
+            ([], None) => String::new(),
+            (services, _) => format!(" for this key at Service `{}`", services.join("` or `")),
         };
         let hint = match hint(model) {
             hint if hint.is_empty() => {
@@ -67,46 +70,88 @@ pub(crate) async fn service(cluster: &mut Cluster, arguments: &Arguments) -> any
         };
         return Err(exit::Error::new(Exit::NotFound, format!("there is no model `{model}`{place}{hint}")).into());
     }
+    if !arguments.tool.is_empty() && !all.iter().any(|it| it.has_tools) {
+        return Err(exit::Error::new(
+            Exit::NotFound,
+            "--tool needs an MCP Service; name one with --service".to_owned(),
+        )
+        .into());
+    }
+
+    let chosen: Vec<_> = match arguments.service.is_empty() {
+        true => for_models(&all, models)?.into_iter().chain(for_tools(&all, &arguments.tool)?).collect(),
+        false => all.iter().collect(),
+    };
+    for Candidate { name, spec, .. } in &chosen {
+        if name::suffix(name) == Some(name::API_NAMESPACE) {
+            bail!("a key with --service administers nothing; for the control API, pass --user and --administer");
+        }
+        if spec.as_deref().is_some_and(|spec| !long_form::is_public(spec)) {
+            bail!("keys work only at public Services; run `octeliumctl set service {name} spec.isPublic=true`");
+        }
+    }
+
+    for model in models {
+        let serving: Vec<_> = chosen.iter().filter_map(|it| Some((*it, it.entry(model)?))).collect();
+        // One of several is enough, which only the server can tell.
+        let [(service, entry)] = serving[..] else { continue };
+        let hint = hint(model);
+        if entry != model.as_str() && !hint.is_empty() {
+            output::warning(&format!("only the wildcard `{entry}` serves `{model}`{hint}"));
+        }
+        let Some(spec) = &service.spec else { continue };
+        check_allow(spec, entry, arguments)?;
+        if !model.ends_with('*') {
+            Box::pin(check_prices(cluster, service, model, arguments.budget.is_some())).await?;
+        }
+    }
+
+    let mut names = Vec::new();
+    compose::key::add(&mut names, chosen.iter().map(|it| it.name.clone()));
+    Ok(names)
+}
+
+/// The one that has all of the models, if there are any.
+fn for_models<'a>(all: &'a [Candidate], models: &[String]) -> anyhow::Result<Option<&'a Candidate>> {
     let mut fitting: Vec<_> = all.iter().filter(|it| models.iter().all(|model| it.entry(model).is_some())).collect();
     let is_exact = |it: &&Candidate| models.iter().all(|model| it.served.contains(model));
     if fitting.iter().any(is_exact) {
         fitting.retain(is_exact);
     }
-    let chosen = match fitting.as_slice() {
-        [only] => *only,
-        [] => bail!("no Service has all of these models; create a key for each Service"),
+
+    match fitting.as_slice() {
+        _ if models.is_empty() => Ok(None),
+        [only] => Ok(Some(only)),
+        [] => bail!("no Service has all of these models; name each one's Service with --service"),
         several => {
             let names = several.iter().map(|it| it.name.as_str());
-            return Err(model_service::several(&format!("`{}`", models.join("`, `")), names).into());
-        }
-    };
-    if name::suffix(&chosen.name) == Some(name::API_NAMESPACE) {
-        bail!("a key with --service administers nothing; for the control API, pass --user and --policy");
-    }
-    if chosen.spec.as_deref().is_some_and(|spec| !long_form::is_public(spec)) {
-        bail!("keys work only at public Services; run `octeliumctl set service {} spec.isPublic=true`", chosen.name);
-    }
-    for model in models {
-        let (entry, hint) = (chosen.entry(model).unwrap_or_default(), hint(model));
-        if entry != model.as_str() && !hint.is_empty() {
-            output::warning(&format!("only the wildcard `{entry}` serves `{model}`{hint}"));
-        }
-        let Some(spec) = &chosen.spec else { continue };
-        check_allow(spec, entry, arguments)?;
-        if !model.ends_with('*') {
-            Box::pin(check_prices(cluster, chosen, model, arguments.budget.is_some())).await?;
+            Err(model_service::several(&format!("`{}`", models.join("`, `")), names).into())
         }
     }
-    Ok(chosen.name.clone())
+}
+
+/// The only one with tools, if any are wanted.
+fn for_tools<'a>(all: &'a [Candidate], tools: &[String]) -> anyhow::Result<Option<&'a Candidate>> {
+    match Vec::from_iter(all.iter().filter(|it| it.has_tools)).as_slice() {
+        _ if tools.is_empty() => Ok(None),
+        [only] => Ok(Some(only)),
+        several => Err(model_service::several("these tools", several.iter().map(|it| it.name.as_str())).into()),
+    }
 }
 
 async fn candidates(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<Candidate>> {
-    let wanted = arguments.service.as_deref().map(name::canonical_service);
+    let wanted: Vec<_> = arguments.service.iter().map(|given| name::canonical_service(given)).collect();
     let Some(team_name) = arguments.team() else {
-        return Ok(match &wanted {
-            Some(name) => vec![Candidate::of(&names::find(cluster, Kind::Service, name).await?)],
-            None => model_service::outside_teams(cluster).await?.iter().map(Candidate::of).collect(),
-        });
+        let mut found = Vec::new();
+        if wanted.is_empty() {
+            found =
+                model_service::outside_teams_that(cluster, |it| model_service::serves_models(it) || serves_tools(it))
+                    .await?;
+        }
+        for name in &wanted {
+            found.push(names::find(cluster, Kind::Service, name).await?);
+        }
+        return Ok(found.iter().map(Candidate::of).collect());
     };
     let namespace = create::team::find(cluster, team_name).await?;
     let services = change::readable(cluster, Kind::Service).await?;
@@ -117,18 +162,16 @@ async fn candidates(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Res
         all.push(match services.iter().find(|service| service.name() == name) {
             Some(service) => Candidate { shared, ..Candidate::of(service) },
             None if shared.is_empty() && share.tools.is_empty() && share.operations.is_empty() => {
-                Candidate { name, spec: None, served: vec!["*".to_owned()], shared }
+                Candidate { name, spec: None, served: vec!["*".to_owned()], shared, has_tools: true }
             }
-            None => Candidate { name, spec: None, served: shared.clone(), shared },
+            None => Candidate { name, spec: None, served: shared.clone(), shared, has_tools: !share.tools.is_empty() },
         });
     }
-    if let Some(wanted) = wanted {
-        all.retain(|candidate| candidate.name == wanted);
-        if all.is_empty() {
-            let text = format!("Service `{wanted}` is neither of team `{team_name}` nor shared with it");
-            return Err(exit::Error::new(Exit::NotFound, text).into());
-        }
+    if let Some(missing) = wanted.iter().find(|name| all.iter().all(|candidate| candidate.name != **name)) {
+        let text = format!("Service `{missing}` is neither of team `{team_name}` nor shared with it");
+        return Err(exit::Error::new(Exit::NotFound, text).into());
     }
+    all.retain(|candidate| wanted.is_empty() || wanted.contains(&candidate.name));
     Ok(all)
 }
 
@@ -140,7 +183,8 @@ impl Candidate {
         if served.is_empty() && model_service::serves_models(object) {
             served.push("*".to_owned());
         }
-        Self { name: object.name().to_owned(), spec: Some(Box::new(spec)), served, shared: Vec::new() }
+        let has_tools = mcp::is_served(&spec);
+        Self { name: object.name().to_owned(), spec: Some(Box::new(spec)), served, shared: Vec::new(), has_tools }
     }
 
     /// The name under which it serves a model: the same, else the longest wildcard, else one that a wildcard `model` covers.
@@ -157,7 +201,7 @@ fn models(spec: &Spec) -> impl Iterator<Item = &ModelRoute> {
     llm::written_blocks(spec).flat_map(|(_, block)| &block.models)
 }
 
-/// An `allow` on a model or provider denies everyone else. What only the server knows of a User is left to [`rehearse`].
+/// An `allow` on a model or provider denies everyone else. What only the server knows of a User is left to [`super::trial`].
 fn check_allow(spec: &Spec, entry: &str, arguments: &Arguments) -> anyhow::Result<()> {
     let long = long_form::expanded(spec);
     let may_be_in_team = arguments.team().is_some() || !arguments.group.is_empty();
@@ -229,28 +273,4 @@ fn reports_costs(spec: &Spec, target: &Target) -> bool {
         catalog::Provider::at(&Origin::parse(&url.split('/').take(3).collect::<Vec<_>>().join("/"))?.host)
     };
     by_type.into_iter().chain(by_host()).any(|provider| provider.billing.states_cost)
-}
-
-/// Warns of the models that the new key can't call. The sample request may differ from the real ones, so the key stays.
-///
-/// # Errors
-/// If the Service lacks a model. A team's owner learns that of a shared Service in no other way.
-pub(crate) async fn rehearse(cluster: &mut Cluster, key: &str, service: &str, models: &[String]) -> anyhow::Result<()> {
-    for model in models.iter().filter(|model| !model.ends_with('*')) {
-        let request = ExplainRequestRequest {
-            caller: Some(SampleCaller { key: key.to_owned(), ..SampleCaller::default() }),
-            request: Some(SampleRequest { url: service.to_owned(), model: model.clone(), ..SampleRequest::default() }),
-        };
-        if let Ok(explained) = cluster.control(async |control| control.explain_request(request.clone()).await).await
-            && matches!(explained.verdict(), Verdict::Denied | Verdict::Refused)
-        {
-            if explained.code == "MODEL_UNKNOWN" {
-                return Err(
-                    exit::Error::new(Exit::NotFound, format!("Service `{service}` has no model `{model}`")).into()
-                );
-            }
-            output::warning(&format!("a call to `{model}` with this key would fail. {}", explained.summary));
-        }
-    }
-    Ok(())
 }

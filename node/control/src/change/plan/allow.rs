@@ -15,7 +15,7 @@ use super::{Plan, Warnings, guard::MISSING_REFERENCE};
 use crate::change::rejection::Violation;
 
 /// How many names of one change get a suggestion. Each is compared with all resources of its kind.
-const SUGGESTIONS_MAX: usize = 5;
+pub(super) const SUGGESTIONS_MAX: usize = 5;
 
 impl Plan {
     /// Refuses a new entry whose Group or team is missing. A User may come with its first log-in, and so gets a warning, as does
@@ -96,6 +96,14 @@ impl Plan {
     fn suggestion(&self, service: &Object, kind: Kind, name: &str) -> String {
         let near = self.list(kind).filter(|it| is_grantee(it) && suggest::nearest(name, [it.name()]).is_some());
         suggest::did_you_mean(name, near.filter(|it| self.shows_to_author(service, it)).map(Object::name))
+    }
+
+    /// `; did you mean …?` for the full name of a Service. Its Namespace would make any two names look alike.
+    pub(super) fn similar_service(&self, service: &str) -> String {
+        let (short, _) = name::split_service(service);
+        let is_near = |other: &str| other == short || suggest::nearest(short, [other]).is_some();
+        let near = self.list(Kind::Service).find(|it| is_near(name::split_service(it.name()).0) && self.may_show(it));
+        near.map(|meant| format!("; did you mean `{}`?", meant.name())).unwrap_or_default()
     }
 
     /// A team's own Users reach nothing outside it but its shares.

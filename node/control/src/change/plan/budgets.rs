@@ -1,7 +1,7 @@
 //! What a change means for Budgets: those that go with their keys, and warnings.
 
 use std::{
-    cell::LazyCell,
+    cell::{Cell, LazyCell},
     collections::{HashMap, HashSet},
 };
 
@@ -15,7 +15,7 @@ use octelium_api::{
     team::Team,
 };
 
-use super::{Id, Plan, Step};
+use super::{Id, Plan, Step, allow::SUGGESTIONS_MAX};
 use crate::change::rights::{Action, Verb};
 
 /// For one Budget.
@@ -54,6 +54,7 @@ impl Plan {
     /// The warnings about each Budget that this change writes.
     pub(super) fn budget_warnings(&self) -> HashMap<Id, Vec<String>> {
         let overlaps = LazyCell::new(|| self.overlaps());
+        let hints_left = Cell::new(SUGGESTIONS_MAX);
         let of_step = |(id, step): (&Id, &Step)| {
             let Step::Put(put) = step else { return None };
             let spec = spec_of(&put.object)?;
@@ -61,8 +62,9 @@ impl Plan {
             let new_payer = paying_group(spec).filter(|group| old.and_then(paying_group) != Some(*group));
             let overlap = new_payer.and_then(|group| (*overlaps).get(group).cloned());
             let of_change = old.and_then(|old| restart(old, spec)).into_iter().chain(overlap);
-            let all =
-                of_change.chain(self.unknown_names(self.team_of(&put.object), spec)).chain(self.ended_exceptions(spec));
+            let all = of_change
+                .chain(self.unknown_names(self.team_of(&put.object), spec, &hints_left))
+                .chain(self.ended_exceptions(spec));
             Some((id.clone(), all.take(WARNINGS_MAX).collect()))
         };
         self.steps.iter().filter_map(of_step).collect()
@@ -110,7 +112,7 @@ impl Plan {
     }
 
     /// A team isn't told which other Users exist.
-    fn unknown_names(&self, owner: Option<Team<'_>>, spec: &Spec) -> Vec<String> {
+    fn unknown_names(&self, owner: Option<Team<'_>>, spec: &Spec, hints_left: &Cell<usize>) -> Vec<String> {
         let mut warnings = Vec::new();
         let mut check = |member: &str, kind: Kind, name: &str| {
             if let Some(team) = owner.filter(|team| kind == Kind::User && !team.owns(name)) {
@@ -121,7 +123,9 @@ impl Plan {
                     ));
                 }
             } else if self.by_name(kind, name).is_none() {
-                warnings.push(format!("spec.{member}: there is no {kind} `{name}`, so this has no effect yet"));
+                let gets_hint = kind == Kind::Service && hints_left.replace(hints_left.get().saturating_sub(1)) > 0;
+                let hint = if gets_hint { self.similar_service(name) } else { String::new() };
+                warnings.push(format!("spec.{member}: there is no {kind} `{name}`, so this has no effect yet{hint}"));
             }
         };
         match Subject::of(spec) {

@@ -50,7 +50,7 @@ impl Plan {
         }
     }
 
-    fn update_sessions(&mut self, id: &Id, key: &Credential) {
+    pub(super) fn update_sessions(&mut self, id: &Id, key: &Credential) {
         for stored in self.state.clone().owned_by(Kind::Session, &id.1) {
             self.amend(stored, |object| {
                 if let Object::Session(session) = object {

@@ -11,7 +11,7 @@ use octelium_api::{
     team::Team,
 };
 
-use super::{Id, Plan, Step, Warnings};
+use super::{Id, Plan, Step, Warnings, guard::ReferrerSearch};
 
 /// How many ended grants a resource remembers in order to warn. One that Kubernetes owns remembers all that its object still has.
 const REMEMBERED_MAX: usize = 100;
@@ -61,7 +61,11 @@ impl Plan {
         let mut amended = Vec::new();
         let has_callers = deleted.keys().any(|(kind, _)| *kind != Kind::Service);
         let services = self.list(Kind::Service).take_while(|_| has_callers);
-        for holder in self.list(Kind::Namespace).chain(self.list(Kind::Budget)).chain(services) {
+        let ends_for_keys =
+            deleted.keys().any(|(kind, _)| *kind == Kind::Service) && self.edition().ends_grants_of_keys();
+        let search = ReferrerSearch::new(deleted.keys());
+        let keys = self.list(Kind::Credential).take_while(|_| ends_for_keys).filter(|key| search.may_contain(key));
+        for holder in self.list(Kind::Namespace).chain(self.list(Kind::Budget)).chain(services).chain(keys) {
             let mut grantees = Vec::new();
             for Grant { list, grantee } in grants::of(holder) {
                 let Some(id) = deleted.get(&grantee) else { continue };
@@ -82,6 +86,10 @@ impl Plan {
         }
         for object in amended {
             let id = (object.kind(), object.uid().to_owned());
+            // Its Sessions have a copy of the rules that stood for the grant.
+            if let Object::Credential(key) = &object {
+                self.update_sessions(&id, key);
+            }
             if let Some(Step::Put(put)) = self.steps.get_mut(&id) {
                 put.object = object;
             } else if let Some(stored) = self.state.get(id.0, &id.1).cloned() {

@@ -10,7 +10,7 @@ use octelium_api::{
     Object,
     core::{
         Credential, Session, User,
-        credential::spec::Type,
+        credential::{self, spec::Type},
         session::{Spec, Status, spec, status},
     },
     duration,
@@ -26,6 +26,12 @@ const TOKEN_LIFE: Duration = Duration::from_secs(36_500 * 24 * 60 * 60);
 /// Whether the Credential is an API key.
 pub fn is_key(credential: &Credential) -> bool {
     credential.spec.as_ref().is_some_and(|spec| spec.r#type() == Type::ApiKey)
+}
+
+/// The `spec` of a resource that is an API key.
+pub fn spec(object: &Object) -> Option<&credential::Spec> {
+    let Object::Credential(credential) = object else { return None };
+    credential.spec.as_ref().filter(|_| is_key(credential))
 }
 
 /// Whether the Session is that of an API key.

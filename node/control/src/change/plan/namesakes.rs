@@ -6,10 +6,10 @@ use octelium_api::{
     Kind, Object,
     control::revision::Source,
     grants::{self, Grant},
-    validate::{self, Reference},
+    validate::{self, OnDelete, Reference},
 };
 
-use super::{Id, Plan, Step, Warnings, guard::ReferrerSearch, rule_texts};
+use super::{Id, Plan, Step, Warnings, guard::ReferrerSearch, key, rule_texts};
 
 /// The kinds with rules about callers.
 const RULE_HOLDERS: [Kind; 5] = [Kind::Policy, Kind::Service, Kind::Namespace, Kind::Group, Kind::ClusterConfig];
@@ -93,8 +93,11 @@ impl Plan {
         let created = by_name(created, &[Kind::User, Kind::Group, Kind::Namespace, Kind::Service]);
         let has_callers = created.keys().any(|(kind, _)| *kind != Kind::Service);
         let kinds = [Kind::Namespace, Kind::Budget].into_iter().filter(|_| !created.is_empty());
-        let kinds = kinds.chain(has_callers.then_some(Kind::Service));
-        for holder in kinds.flat_map(|kind| self.stored_in_sight(kind)) {
+        let has_services = created.keys().any(|(kind, _)| *kind == Kind::Service);
+        let kinds = kinds.chain(has_callers.then_some(Kind::Service)).chain(has_services.then_some(Kind::Credential));
+        // A key that has its grant as a rule is named with the other rules.
+        let may_wait = |holder: &&Object| key::spec(holder).is_none_or(|spec| !spec.grants.is_empty());
+        for holder in kinds.flat_map(|kind| self.stored_in_sight(kind)).filter(may_wait) {
             let mut waiting = grants::of(holder);
             waiting.retain(|grant| created.contains_key(&grant.grantee));
             let Some(after) = waiting.first().and_then(|_| self.shown_after(holder)) else { continue };
@@ -112,9 +115,15 @@ impl Plan {
         let deleted = by_name(deleted, &[Kind::User, Kind::Group, Kind::Service, Kind::Policy]);
         let search = ReferrerSearch::new(deleted.keys());
         let kinds = [Kind::Budget, Kind::Service].into_iter().filter(|_| !deleted.is_empty());
+        let kinds = kinds.chain(deleted.keys().any(|(kind, _)| *kind == Kind::Service).then_some(Kind::Credential));
         let holders = kinds.flat_map(|kind| self.stored_in_sight(kind)).filter(|holder| search.may_contain(holder));
         for holder in holders.filter_map(|holder| self.shown_after(holder)) {
-            for Reference { path, kind, name } in validate::names(holder, |_| true) {
+            let names = match holder.kind() {
+                // A scope gives a namesake nothing.
+                Kind::Credential => validate::names(holder, |on_delete| on_delete == OnDelete::Revoke),
+                _ => validate::names(holder, |_| true),
+            };
+            for Reference { path, kind, name } in names {
                 let Some(object) = deleted.get(&(kind, name)) else { continue };
                 let holder = format!("{} `{}`", holder.kind(), holder.name());
                 warn(

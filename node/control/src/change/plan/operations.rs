@@ -16,6 +16,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::{Plan, Put, Warnings};
+use crate::change::rules;
 
 /// The text of documents that one change reads for this. Names in further ones are taken to exist.
 const READ_BYTES_MAX: usize = 8 << 20;
@@ -37,7 +38,7 @@ impl Plan {
             let mut holders = match object.kind() {
                 Kind::Config => apis.iter().copied().filter(|api| config_of(api) == Some(object.name())).collect(),
                 Kind::Policy => vec![object],
-                _ if config_of(object).is_some() || !object.inline_policies().is_empty() => vec![object],
+                _ if config_of(object).is_some() || !rules::policies(object).is_empty() => vec![object],
                 _ => continue,
             };
             let of_exceptions =

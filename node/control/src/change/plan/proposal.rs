@@ -10,7 +10,10 @@ use octelium_api::{
     control::{Removal, Revision},
     name,
 };
-use octelium_consensus::{Expected, Requirement, SealingKey, Stored, Write, state::budgets::Carry};
+use octelium_consensus::{
+    Command, Expected, Requirement, SealingKey, State, Stored, Write,
+    state::{self, budgets::Carry},
+};
 use octelium_tokens::seal;
 use uuid::Uuid;
 
@@ -103,6 +106,8 @@ impl Plan {
         let mut requires = self.validate();
         requires.extend(self.check_tasks());
         requires.extend(self.check_allows(&mut of_names));
+        self.check_grants_of_keys(&mut of_names);
+        self.check_unguarded();
         self.check_prices(sealing);
         let of_documents = self.check_configs(sealing);
         self.checked()?;
@@ -121,6 +126,11 @@ impl Plan {
         self.warn_of_unknown_operations(sealing, &mut of_names);
         self.warn_of_signing_secrets(sealing, &mut of_names);
         self.warn_of_exchanges(&mut of_names);
+        self.warn_of_traps(&mut of_names);
+        self.warn_of_marks(&mut of_names);
+        self.warn_of_model_names(&mut of_names);
+        let switch = self.switch();
+        let with_roles = self.sources_of_roles();
         of_names.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(abridged(more)));
         let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ring, ..Proposal::default() };
         let counts = self.counts();
@@ -156,13 +166,24 @@ impl Plan {
         if !proposal.writes.is_empty() {
             proposal.requires = requires;
         }
+        if let Some(switch) = switch {
+            self.check_switch(&switch, &mut proposal)?;
+        }
         lockout::check(&self.state, &proposal, &self.actor, self.now, &self.domain)?;
         if !self.is_restore {
             accidental::warn(&self.state, &mut proposal, self.now, &self.domain);
         }
+        self.warn_of_roles_of_keys(&with_roles, &mut proposal);
         self.attribute(&mut proposal, sealing);
         proposal.writes.append(&mut self.keys);
         Ok(proposal)
+    }
+
+    /// The state that its proposal leads to.
+    pub(super) fn state_after(&self, proposal: &Proposal) -> State {
+        let mut after = State::clone(&self.state);
+        state::apply(&mut after, self.state.index() + 1, &Command::new(self.now.unix_nanos(), proposal.writes.clone()));
+        after
     }
 
     /// See [`Proposal::ring`].
@@ -231,7 +252,7 @@ impl Plan {
     }
 }
 
-fn abridged(mut warnings: Vec<String>) -> Vec<String> {
+pub(super) fn abridged(mut warnings: Vec<String>) -> Vec<String> {
     warnings.dedup();
     let more = warnings.len().saturating_sub(WARNINGS_MAX);
     warnings.truncate(WARNINGS_MAX);

@@ -1,13 +1,9 @@
 //! Guesses which resources the rules of a resource name, from the quoted texts in them. It serves only for warnings.
 
-use octelium_api::{
-    Kind, Object,
-    core::{
-        Condition,
-        condition::{Opa, Type, opa},
-    },
-};
+use octelium_api::{Kind, Object, require};
 use prost_types::{Struct, Value, value};
+
+use crate::change::rules;
 
 /// A quoted text counts as the name of a kind only in an expression that has one of these words.
 const SIGNS: [(Kind, &[&str]); 6] = [
@@ -30,33 +26,19 @@ pub fn spellings(object: &Object) -> impl Iterator<Item = &str> {
     [object.name()].into_iter().chain(email.filter(|email| !email.is_empty()))
 }
 
-/// What may be names in the conditions of its policies, and in those that choose a Service's configuration.
+/// What may be names in the conditions of its policies and requirements, and in those that choose a Service's configuration.
 pub fn names(object: &Object) -> Vec<(Kind, &str)> {
     let mut found = Vec::new();
     let own = if let Object::Policy(policy) = object { policy.spec.as_ref() } else { None };
     for spec in object.inline_policies().iter().filter_map(|inline| inline.spec.as_ref()).chain(own) {
-        let of_enforcement = spec.enforcement_rules.iter().map(|rule| &rule.condition);
-        for condition in spec.rules.iter().map(|rule| &rule.condition).chain(of_enforcement).flatten() {
-            in_condition(condition, spec.attrs.as_ref(), &mut found);
-        }
+        rules::expressions(spec).for_each(|text| in_expression(text, spec.attrs.as_ref(), &mut found));
     }
-    if let Object::Service(service) = object {
-        let rules = service.spec.iter().flat_map(|spec| &spec.dynamic_config).flat_map(|dynamic| &dynamic.rules);
-        rules.flat_map(|rule| &rule.condition).for_each(|condition| in_condition(condition, None, &mut found));
+    if let Some(spec) = rules::service_spec(object) {
+        let choices = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.rules).flat_map(|rule| &rule.condition);
+        let required = require::fields(spec).flat_map(|field| field.requirements).map(|it| it.when.as_str());
+        choices.flat_map(rules::texts).chain(required).for_each(|text| in_expression(text, None, &mut found));
     }
     found
-}
-
-fn in_condition<'a>(condition: &'a Condition, attrs: Option<&'a Struct>, found: &mut Vec<(Kind, &'a str)>) {
-    let parts = match &condition.r#type {
-        Some(Type::Match(text) | Type::Not(text)) => return in_expression(text, attrs, found),
-        Some(Type::Opa(Opa { r#type: Some(opa::Type::Inline(text)) })) => return in_expression(text, attrs, found),
-        Some(Type::All(all)) => &all.of,
-        Some(Type::Any(any)) => &any.of,
-        Some(Type::None(none)) => &none.of,
-        Some(Type::MatchAny(_) | Type::Opa(_)) | None => return,
-    };
-    parts.iter().for_each(|part| in_condition(part, attrs, found));
 }
 
 fn in_expression<'a>(text: &'a str, attrs: Option<&'a Struct>, found: &mut Vec<(Kind, &'a str)>) {

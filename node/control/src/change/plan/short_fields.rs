@@ -1,28 +1,45 @@
-//! `UpdateService` replaces a whole Service, and the official clients don't know its short fields. Losing one can widen access, so
-//! only `Apply`, which they don't call, removes them.
+//! An update replaces a whole resource, and the official clients know neither a Service's short fields, nor `require` and `scope`.
+//! Losing one can widen access, so only `Apply`, which they don't call, removes them. An older `octeliumctl` does call it.
 
 use std::collections::BTreeMap;
 
 use octelium_api::{
     Object, allow,
-    core::{Service, service::Spec},
+    core::service::Spec,
+    level::{self, Level},
     long_form,
 };
+use octelium_policy::Request;
 use tonic::Code;
 
-use crate::change::{draft::Draft, rejection::Violation};
+use super::{Actor, Mode, key};
+use crate::change::{draft::Draft, rejection::Violation, rules};
 
 const ADVICE: &str = "make this change with this gateway's own `octeliumctl`, or with `ControlService/Apply`";
+const REMOVED: &str = "would be removed, perhaps by a client that doesn't know this field";
 
-/// Why this update of `before` may not be what its client meant.
-pub(super) fn violation(before: &Object, draft: &Draft) -> Option<Violation> {
-    let (old, new) = (spec(before)?, spec(&draft.object)?);
-    let (had, has) = (counts(old), counts(new));
-    let refuse = |path: &str, fault: &str| {
-        Violation::coded(Code::FailedPrecondition, draft.path_of(path), format!("{fault}; {ADVICE}"))
+/// How often each field is set. Paths have no positions, since a list may be reordered.
+type Counts = BTreeMap<String, usize>;
+
+/// Why this change of `before` may not be what its client meant.
+pub(super) fn violation(actor: &Actor, mode: Mode, before: &Object, draft: &Draft) -> Option<Violation> {
+    let advice = match mode {
+        Mode::Update => ADVICE,
+        Mode::Apply if is_from_older_cli(actor) => "upgrade `octeliumctl`",
+        Mode::Apply | Mode::Create => return None,
     };
-    if let Some((path, _)) = had.iter().find(|(path, count)| has.get(*path) < Some(*count)) {
-        return Some(refuse(path, "would be removed, perhaps by a client that doesn't know this field"));
+    let refuse = |path: &str, fault: &str| {
+        Violation::coded(Code::FailedPrecondition, draft.path_of(path), format!("{fault}; {advice}"))
+    };
+    if let Some(path) = removed(&restrictions(before), &restrictions(&draft.object)) {
+        return Some(refuse(path, REMOVED));
+    }
+
+    let old = rules::service_spec(before).filter(|_| mode == Mode::Update)?;
+    let new = rules::service_spec(&draft.object)?;
+    let (had, has) = (counts(old), counts(new));
+    if let Some(path) = removed(&had, &has) {
+        return Some(refuse(path, REMOVED));
     }
     // A client that only hands the short fields back takes a Service without `isPublic` for private.
     let seems_private = had == has && !new.is_public && long_form::is_short(new);
@@ -30,18 +47,45 @@ pub(super) fn violation(before: &Object, draft: &Draft) -> Option<Violation> {
         .then(|| refuse("spec.isPublic", "isn't set, but the Service's short fields make it public"))
 }
 
-fn spec(object: &Object) -> Option<&Spec> {
-    if let Object::Service(Service { spec, .. }) = object { spec.as_ref() } else { None }
+/// Its `edit`, `get` and `export` leave out what it doesn't know. The manifests of a rollback or restore don't pass through it.
+fn is_from_older_cli(actor: &Actor) -> bool {
+    let Some(call) = actor.call.as_ref().filter(|_| actor.operation.ends_with("/Apply")) else { return false };
+    let is_cli = call.header("user-agent").is_some_and(|agent| agent.starts_with("octelium-cli/"));
+    let known = call.header(level::OF_CLIENT).and_then(|number| number.parse().ok()).map(Level);
+    is_cli && known < Some(Level::SCOPES)
 }
 
-/// How often each short field is set. Paths have no positions, since a list may be reordered.
-fn counts(spec: &Spec) -> BTreeMap<String, usize> {
+fn removed<'c>(had: &'c Counts, has: &Counts) -> Option<&'c String> {
+    had.iter().find(|(path, count)| has.get(*path) < Some(*count)).map(|(path, _)| path)
+}
+
+fn count(counts: &mut Counts, path: &str) {
+    *counts.entry(path.replace(|sign: char| sign.is_ascii_digit(), "")).or_default() += 1;
+}
+
+/// Those of the fields that came with [`Level::SCOPES`].
+fn restrictions(object: &Object) -> Counts {
+    let mut counts = Counts::new();
+    for (path, _) in rules::policies(object).iter().filter(|(_, policy)| !policy.require.is_empty()) {
+        count(&mut counts, &format!("{path}.require"));
+    }
+    if key::spec(object).is_some_and(|spec| spec.scope.is_some()) {
+        count(&mut counts, "spec.scope");
+    }
+    if key::spec(object).is_some_and(|spec| !spec.grants.is_empty()) {
+        count(&mut counts, "spec.grants");
+    }
+    counts
+}
+
+/// Those of the short fields.
+fn counts(spec: &Spec) -> Counts {
     let own = [("spec.upstream", !spec.upstream.is_empty()), ("spec.routes", !spec.routes.is_empty())];
     let mut counts: BTreeMap<_, _> =
         own.into_iter().filter(|(_, is_set)| *is_set).map(|(path, _)| (path.to_owned(), 1)).collect();
     // Whoever can edit a route knows its `allow`.
     for (path, _) in allow::fields(spec).iter().filter(|(path, _)| !path.starts_with("spec.routes")) {
-        *counts.entry(path.replace(|sign: char| sign.is_ascii_digit(), "")).or_default() += 1;
+        count(&mut counts, path);
     }
     counts
 }

@@ -15,7 +15,7 @@ use octelium_actors::{
     router::{Route, table},
     sessions::Standing,
 };
-use octelium_api::{Kind, Object, descriptor, name};
+use octelium_api::{Kind, Object, descriptor, name, scope};
 use octelium_consensus::{State, Stored};
 use octelium_policy::{Context, Effect, EvalError, OwnedRequest, Policy, RuleId, Unknown, trace};
 
@@ -36,7 +36,7 @@ pub const ADVICE: &str = "attach the rule to its Services instead, or run \
 /// The kinds of [`Search::holders`].
 pub const HOLDERS: [Kind; 4] = [Kind::User, Kind::Credential, Kind::Device, Kind::Session];
 /// What can differ between one User's calls of one method.
-const UNKNOWN: &[&str] = &["address", "transport", "host", "headers", "session", "device", "claims", "time"];
+pub(super) const UNKNOWN: &[&str] = &["address", "transport", "host", "headers", "session", "device", "claims", "time"];
 
 /// One for each method of administrators.
 static CALLS: LazyLock<Vec<OwnedRequest>> = LazyLock::new(|| {
@@ -44,9 +44,9 @@ static CALLS: LazyLock<Vec<OwnedRequest>> = LazyLock::new(|| {
     all.map(|it| OwnedRequest::default().calling(methods::named(it.parent_service().full_name(), it.name()))).collect()
 });
 
-/// Whether the ClusterConfig has `explicitAdministrators`.
+/// Whether the ClusterConfig has `explicitAdministrators`, or an edition that implies it.
 pub fn is_prevented(state: &State) -> bool {
-    login::settings(state).and_then(|it| it.authorization.as_ref()).is_some_and(|it| it.explicit_administrators)
+    login::has_explicit_administrators(state)
 }
 
 /// A search in one state, as if `explicitAdministrators` were off.
@@ -126,9 +126,9 @@ impl<'a> Search<'a> {
             Object::Credential(credential) => {
                 let spec = credential.spec.as_ref().filter(|_| !key::is_personal(credential))?;
                 let has_ended = spec.is_disabled || spec.expires_at.is_some_and(|at| at.seconds <= self.now.unix());
-                state
-                    .by_name(Kind::User, &spec.user)
-                    .filter(|_| !has_ended && !spec.without_roles && spec.team.is_empty())?
+                state.by_name(Kind::User, &spec.user).filter(|_| {
+                    !has_ended && spec.team.is_empty() && scope::may_administer(spec, login::edition(state))
+                })?
             }
             other => other.owners().find_map(|uid| state.get(Kind::User, uid))?,
         };

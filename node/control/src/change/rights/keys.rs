@@ -10,7 +10,7 @@ use octelium_actors::{
     router::Route,
     sessions::{SessionEntry, table::assumed},
 };
-use octelium_api::{Kind, Object, name};
+use octelium_api::{Kind, Object, allow, name};
 use octelium_consensus::{State, state::Term};
 use octelium_policy::{Context, Policy, Restrictions, RuleId, Subject, Unknown, Value};
 use tonic::Code;
@@ -26,6 +26,10 @@ impl Rights {
         let (Some(caller), Some(team)) = (caller, state.team_of(user)) else { return Ok(()) };
         let sessions = caller.access.session.clone().zip(assumed(state, Arc::default(), user, true, Vec::new()));
         let Some((maker, key)) = sessions else { return Ok(()) };
+        if maker.scope_of_key().is_some() {
+            let message = "the key could do more than you, since your own key has a scope; log in instead";
+            return Err(Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) });
+        }
         let shared = team.spec.shared_services.iter().map(|shared| shared.name.as_str());
         let own = state.in_namespace(Kind::Service, team.name).map(|stored| stored.object.name());
         let routes = store.views.routes.load();
@@ -52,6 +56,8 @@ fn escaped(route: &Route, team: &str, sessions: [&SessionEntry; 2], now_unix_nan
     let restrictions = |author: Option<&str>| {
         sessions.map(|session| {
             let all = policies_of(route, Some(session)).into_iter().map(AsRef::as_ref);
+            // A Service's own `allow` only withholds a grant, and the team's share is one.
+            let all = all.filter(|policy: &&Policy| policy.origin().inline_name() != allow::OF_SERVICE);
             let policies: Vec<_> = all.filter(|policy: &&Policy| policy.team().map(AsRef::as_ref) == author).collect();
             let context = context_of(route, Some(session), None, now_unix_nanos);
             Restrictions::of(&policies, Context { unknown: unknown.as_ref(), ..context })

@@ -1,5 +1,6 @@
 //! Reads a backup, and makes the changes that lead to its configuration.
 
+mod edition;
 mod quickstart;
 
 use std::{collections::HashSet, fs::File, io::Read, str::FromStr, sync::Arc, time::Duration};
@@ -181,7 +182,7 @@ pub fn rehearse(inner: &Inner, passphrase: &[u8], file: &[u8]) -> Result<(), Rej
     let contents = Contents::read(inner, Origin::SameDomain, Zeroizing::new(passphrase.to_vec()), parts)?;
     let (store, actor) = (&inner.store, Actor::default());
     let mut first = store.plan_over(Arc::default(), &actor);
-    bootstrap::built_ins(&mut first, &store.domain)?;
+    bootstrap::built_ins(&mut first, &store.domain, Default::default())?;
     let new = written(&first.shared_state(), first.into_proposal(&store.sealing)?.writes, store.now())?;
     let mut plan = store.plan_over(new, &actor);
     enter(&mut plan, &contents.documents, false);
@@ -337,12 +338,14 @@ pub async fn restore(inner: &Arc<Inner>, actor: &Actor, upload: Upload) -> Resul
     // Validating a large backup takes time; other calls go on meanwhile.
     let checked = spawn_blocking(move || {
         let mut whole = opening.store.plan(&planner);
+        let of_edition = edition::compare(&whole, &contents)?;
         let steps = match is_move {
             true => quickstart::convert(&mut contents, &whole, &opening.store.domain, &administrator)?,
             false => Vec::new(),
         };
         let knows_keys = is_same_cluster(&whole, &contents, &opening);
         let mut left_alone = left_to_kubernetes(&whole, &contents.documents);
+        left_alone.extend(of_edition);
         let own_ca = callers_ca::text(whole.state(), &opening.store.sealing, CA_KEY);
         let has_other_ca =
             contents.keys.iter().any(|(name, key)| name == CA_KEY && own_ca.as_bytes() != key.as_slice());
@@ -401,9 +404,13 @@ async fn restore_in_parts(
     prune: bool,
     knows_keys: bool,
 ) -> Result<u64, Status> {
-    let mut index = 0;
     // The final state was checked for a lock-out. Between two changes a right may be missing for a moment.
     let actor = &Actor { allows_lockout: true, ..actor.clone() };
+    let switched = inner.store.change(actor, |plan| {
+        edition::switch_first(plan, contents);
+        Ok::<_, Rejection>(())
+    });
+    let mut index = switched.await?.index;
     if prune {
         // First the kinds that may hold a host name or an address which the backup needs, and to which hardly anything
         // refers.

@@ -7,6 +7,7 @@ use octelium_api::{
     Kind, Object, config,
     control::{Change, PolicyTest, TestPoliciesResponse},
     core::{self, Config, Secret},
+    edition::Edition,
     mcp,
     meta::Metadata,
     openapi, validate,
@@ -42,7 +43,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the built-in resources can't be made.
-    pub fn new(domain: &str, objects: &[&Object]) -> Result<Self, Rejection> {
+    pub fn new(domain: &str, edition: Edition, objects: &[&Object]) -> Result<Self, Rejection> {
         let (domain, sealing): (Arc<str>, _) = (domain.into(), Arc::new(SealingKey::generate()));
         let now = Now::at(Clock::system().unix());
         let namespaces = kubernetes_namespaces(objects);
@@ -50,7 +51,7 @@ impl Cluster {
             Plan::new(state, now, Actor::default(), domain.clone(), Some(Runtime::Kubernetes), Some(namespaces.clone()))
         };
         let mut first = plan(Arc::default());
-        bootstrap::built_ins(&mut first, &domain)?;
+        bootstrap::built_ins(&mut first, &domain, edition)?;
         let stand_ins = without_data(objects);
         stand_ins.iter().for_each(|(kind, name)| stand_in(&mut first, *kind, name));
         let plan = plan(written(&State::default(), first.into_proposal(&sealing)?.writes, now)?);

@@ -1,6 +1,7 @@
 //! The grants of one holder after another.
 
 use std::{
+    cell::OnceCell,
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Instant,
@@ -9,8 +10,8 @@ use std::{
 use octelium_actors::{
     last_uses::uid,
     reach::{Caller, Late, Limit, Query, Reach, Reached},
-    router::{Access, Choice, Route},
-    sessions::{Gate, SessionEntry, UserEntry, gate, scope},
+    router::{Access, Route},
+    sessions::{Gate, UserEntry, gate, limits, scope},
 };
 use octelium_api::{
     Kind,
@@ -20,41 +21,48 @@ use octelium_api::{
     name::API_SERVICE,
     team::Role,
 };
-use octelium_policy::{Effect, Origin, Outlook, Policy};
+use octelium_policy::{Context, Effect, Origin, Outlook, Policy};
 
 use super::{
     Compiled,
+    models::{CacheKey, Models, Names},
     providers::{self, Provider},
     selection::{ANYONE, OTHERS, Selection},
     uses::Basis,
     ways::{self, Way},
-    words::{Words, Writer},
+    words::{Words, Writer, listed},
 };
 
 /// The most that one holder's grants take, and all distinct words. More ends a review as its deadline does.
 const BYTES_MAX: usize = 64 << 20;
 /// About what a Service takes in a grant and in its message.
 const SERVICE_BYTES: usize = 96;
+/// The number of an outlook that allows no request after all.
+const NEVER: usize = usize::MAX;
 
 pub struct Review<'a> {
     pub targets: Vec<Target>,
-    /// Whether [`Reached::digest`] is wanted.
-    pub with_digests: bool,
-    compiled: &'a Compiled,
-    selection: &'a Selection,
-    reach: Reach,
+    pub compiled: &'a Compiled,
+    pub selection: &'a Selection,
+    pub reach: Reach,
     /// The place of the control API among the targets.
-    api: Option<usize>,
+    pub api: Option<usize>,
     /// By [`Reached::outlook`], and the reverse.
-    words: Vec<Words>,
+    pub words: Vec<Words>,
     numbers: HashMap<Words, usize>,
-    words_bytes: usize,
+    /// By [`Reached::models`].
+    pub models: Vec<Models>,
+    pub by_model: HashMap<CacheKey, Option<Reached>>,
+    /// What all of those take.
+    bytes: usize,
 }
 
 pub struct Target {
     pub route: Arc<Route>,
-    /// Whether an MCP Service has its operations as tools.
-    pub has_tools: bool,
+    /// Set if it serves models, and the reader may get it.
+    pub names: Option<Names>,
+    /// The MCP Services that have its operations as tools.
+    tools_at: Vec<Arc<Route>>,
     /// Whether it is reviewed whole. Of another Service, a team's review has only the share.
     is_own: bool,
 }
@@ -69,9 +77,15 @@ enum Entrance {
 }
 
 /// Services that are reached for the same reason.
+#[derive(Default)]
 pub struct Grant {
     pub through: String,
+    /// As in [`Way`].
+    pub key: Option<String>,
+    pub is_whole: bool,
     pub words: Words,
+    /// The part of them that doesn't come from rules.
+    pub gates: Words,
     pub reached: Vec<Reached>,
     /// Whether it stands beside what the rules give at the same Services, as a role does.
     pub is_extra: bool,
@@ -79,63 +93,75 @@ pub struct Grant {
 }
 
 impl<'a> Review<'a> {
-    pub fn new(compiled: &'a Compiled, selection: &'a Selection, deadline: Instant) -> Result<Self, Late> {
-        let (routes, behind_tools) = (selection.routes(compiled), behind_tools(compiled));
+    pub fn new(
+        compiled: &'a Compiled,
+        selection: &'a Selection,
+        routes: &[Arc<Route>],
+        deadline: Instant,
+    ) -> Result<Self, Late> {
+        let mut tools_at = HashMap::<_, Vec<_>>::new();
+        for route in compiled.routes.values() {
+            behind_tools(route).for_each(|service| tools_at.entry(service).or_default().push(route.clone()));
+        }
+
+        let shows_models = |route: &Route| route.llm.is_some() && selection.may_get(&route.service.stored().object);
         let target = |route: &Arc<Route>| Target {
             route: route.clone(),
-            has_tools: behind_tools.contains(route.reference.name.as_str()),
+            names: shows_models(route).then(|| Names::of(route, selection.model.as_deref())),
+            tools_at: tools_at.remove(route.reference.name.as_str()).unwrap_or_default(),
             is_own: selection.has_team(&route.namespace.name),
         };
         Ok(Self {
             targets: routes.iter().map(target).collect(),
-            with_digests: false,
             compiled,
             selection,
-            reach: Reach::new(&routes, deadline)?,
+            reach: Reach::new(routes, deadline)?,
             api: routes.iter().position(|route| route.reference.name == API_SERVICE),
             words: Vec::new(),
             numbers: HashMap::new(),
-            words_bytes: 0,
+            models: Vec::new(),
+            by_model: HashMap::new(),
+            bytes: 0,
         })
     }
 
     pub fn message(&self, grant: &Grant, reached: &[Reached]) -> AccessGrant {
         let services = reached.iter().map(|it| self.targets[it.target].route.reference.name.clone()).collect();
-        let Words { rule, condition, .. } = grant.words.clone();
-        AccessGrant { services, through: grant.through.clone(), rule, condition, last_uses: Vec::new() }
+        AccessGrant { services, through: grant.through.clone(), ..grant.words.message() }
     }
 
     /// Those of the holder with this name at these targets, which are in order.
     pub fn grants(&mut self, holder: &str, targets: &[usize]) -> Result<Vec<Grant>, Late> {
         let compiled = self.compiled;
-        match (holder, compiled.users.user(holder)) {
+        match (holder, compiled.user(holder)) {
+            _ if targets.is_empty() => Ok(Vec::new()),
             (ANYONE, _) => self.of_anyone(targets),
             (OTHERS, _) => self.of_others(targets),
-            (_, Some(user)) if user.standing.is_good() || self.selection.user.is_some() => self.of_user(user, targets),
+            (_, Some(user)) if user.standing.is_good() || self.selection.user.is_some() => self.of_user(&user, targets),
             _ => Provider::of(&compiled.state, holder).map_or(Ok(Vec::new()), |it| self.of_provider(&it, targets)),
         }
     }
 
     fn of_anyone(&mut self, targets: &[usize]) -> Result<Vec<Grant>, Late> {
-        let (caller, with_rules) = (self.reach.caller(None, None), self.own(targets, Access::AnonymousWithPolicy));
-        let mut reached = self.find(&caller, Query { targets: &with_rules, ..Query::default() })?;
-        let words = Words { rule: "isAnonymous".to_owned(), condition: String::new(), is_abridged: false };
-        let outlook = number(&mut self.words, &mut self.numbers, words);
-        reached.extend(self.own(targets, Access::Anonymous).into_iter().map(|target| Reached {
-            target,
-            outlook,
-            digest: 0,
-        }));
-        Ok(self.grouped("", None, reached))
+        let caller = self.reach.caller(None, None);
+        let with_rules = self.own(targets, Access::AnonymousWithPolicy);
+        let query = Query { targets: &with_rules, ..Query::default() };
+        let mut reached = self.find(&caller, query)?;
+
+        let outlook = self.number(Words::new("isAnonymous", ""));
+        let open = self.own(targets, Access::Anonymous).into_iter();
+        reached.extend(open.map(|target| Reached { target, outlook, ..Reached::default() }));
+        self.grouped(&caller, query, &Way::default(), &reached)
     }
 
     fn of_others(&mut self, targets: &[usize]) -> Result<Vec<Grant>, Late> {
         let (caller, targets) = (self.reach.caller(None, Some("user")), self.own(targets, Access::Session));
-        let reached = self.find(&caller, Query { targets: &targets, ..Query::default() })?;
-        let mut grants = self.grouped("", None, reached);
-        let (rule, condition) = ("their own Policies".to_owned(), "an administrator has granted it".to_owned());
-        grants
-            .extend((!targets.is_empty()).then(|| extra("", Words { rule, condition, is_abridged: false }, &targets)));
+        let query = Query { targets: &targets, ..Query::default() };
+        let reached = self.find(&caller, query)?;
+        let mut grants = self.grouped(&caller, query, &Way::default(), &reached)?;
+
+        let words = Words::new("their own Policies", "an administrator has granted it");
+        grants.extend((!targets.is_empty()).then(|| extra(&Way::default(), words, &targets)));
         Ok(grants)
     }
 
@@ -144,22 +170,53 @@ impl<'a> Review<'a> {
         let whole = self.whole(user, targets);
         let query = Query { targets: &whole, policies: &user.policies, ..Query::default() };
         let reached = self.find(&caller, query)?;
-        let (mut through_ways, mut bytes) = (Vec::new(), 0);
-        for Way { through, basis, policies, session, has_roles, is_root } in
-            ways::of(self.compiled, self.selection, user)
-        {
-            let mut added = self.find(&caller, Query { added: &policies, is_root, ..query })?;
-            added.retain(|it| self.adds_to(&reached, it) && (has_roles || Some(it.target) != self.api));
-            let added = self.grouped(&through, session.as_deref(), added);
+        let any = Way::default();
+        let mut grants = self.grouped(&caller, query, &any, &reached)?;
+        grants.extend(self.shares(&any, user, &caller, targets)?);
+        grants.extend(self.roles(&any, user, &caller, targets));
+
+        let mut bytes = 0;
+        for way in ways::of(self.compiled, self.selection, user) {
+            let added = self.of_way(&caller, query, &way, &reached)?;
             bytes += added.iter().map(|grant| grant.words.bytes() + grant.reached.len() * SERVICE_BYTES).sum::<usize>();
             if bytes > BYTES_MAX {
                 return Err(Late);
             }
-            through_ways.extend(added.into_iter().map(|grant| Grant { basis: basis.clone(), ..grant }));
+            grants.extend(added);
+            if way.is_whole && !way.is_without_roles {
+                grants.extend(self.roles(&way, user, &caller, targets));
+            }
         }
-        let mut grants = self.grouped("", None, reached);
-        grants.extend(self.in_teams("", user, &caller, targets)?);
-        grants.extend(through_ways);
+        Ok(grants)
+    }
+
+    /// `of_user` is what `query` has found.
+    fn of_way(
+        &mut self,
+        caller: &Caller,
+        query: Query<'_>,
+        way: &Way,
+        of_user: &[Reached],
+    ) -> Result<Vec<Grant>, Late> {
+        let targets = self.among(query.targets, |target| target.entrance(way).is_some());
+        if targets.is_empty() {
+            return Ok(Vec::new());
+        }
+        let query = Query { targets: &targets, added: &way.policies, is_root: way.is_root, ..query };
+
+        let mut added = if way.policies.is_empty() { Vec::new() } else { self.find(caller, query)? };
+        added.retain(|it| self.adds_to(of_user, it));
+        let mut grants = self.grouped(caller, query, way, &added)?;
+        grants.iter_mut().for_each(|grant| grant.basis = way.basis.clone());
+
+        // Elsewhere its User's rules allow its requests, so the uses are the User's.
+        if way.is_whole && added.len() < targets.len() {
+            let mut rest = targets.clone();
+            rest.retain(|target| added.binary_search_by_key(target, |it| it.target).is_err());
+            let query = Query { targets: &rest, is_whole: true, ..query };
+            let reached = self.find(caller, query)?;
+            grants.extend(self.grouped(caller, query, way, &reached)?);
+        }
         Ok(grants)
     }
 
@@ -170,8 +227,8 @@ impl<'a> Review<'a> {
         for group in [None].into_iter().chain(groups.iter().copied().map(Some)) {
             let Some(user) = providers::newcomer(self.compiled, group.as_slice()) else { continue };
             let caller = self.reach.caller(Some(&user), Some("profile"));
-            let mut reached =
-                self.find(&caller, Query { targets: &whole, policies: &user.policies, ..Query::default() })?;
+            let query = Query { targets: &whole, policies: &user.policies, ..Query::default() };
+            let mut reached = self.find(&caller, query)?;
             reached.retain(|it| self.adds_to(&without_groups, it));
             if group.is_none() {
                 without_groups.clone_from(&reached);
@@ -179,10 +236,13 @@ impl<'a> Review<'a> {
             }
             open.retain(|target| reached.binary_search_by_key(target, |it| it.target).is_err());
             let through = group.map(|group| format!("Group {group}")).unwrap_or_default();
-            let of_teams = self.in_teams(&through, &user, &caller, targets)?;
+            let way = Way { through, ..Way::default() };
+            let mut of_teams = self.shares(&way, &user, &caller, targets)?;
+            of_teams.extend(self.roles(&way, &user, &caller, targets));
             let condition = provider.condition(self.selection, group);
-            for mut grant in self.grouped(&through, None, reached).into_iter().chain(of_teams) {
+            for mut grant in self.grouped(&caller, query, &way, &reached)?.into_iter().chain(of_teams) {
                 grant.words.require(&condition);
+                grant.gates.require(&condition);
                 grants.push(grant);
             }
         }
@@ -196,64 +256,65 @@ impl<'a> Review<'a> {
         let limit: Limit<'_> =
             &|policy: &Policy| optional.contains(&std::ptr::from_ref(policy)).then_some(Effect::Allow);
         let caller = self.reach.caller(None, Some("user"));
-        let mut reached =
-            self.find(&caller, Query { targets: &open, policies: &policies, limit: Some(limit), ..Query::default() })?;
+        let query = Query { targets: &open, policies: &policies, limit: Some(limit), ..Query::default() };
+        let mut reached = self.find(&caller, query)?;
         reached.retain(|it| {
             let words = &self.words[it.outlook];
             // What is cut off or withheld may name one too.
             provider.is_named_in(&words.condition) || words.is_abridged
         });
-        grants.extend(self.grouped("its Groups", None, reached));
+        let way = Way { through: "its Groups".to_owned(), ..Way::default() };
+        grants.extend(self.grouped(&caller, query, &way, &reached)?);
         Ok(grants)
     }
 
-    /// The User's roles, and in a team's review the shares of a member.
-    fn in_teams(
-        &mut self,
-        through: &str,
-        user: &UserEntry,
-        caller: &Caller,
-        targets: &[usize],
-    ) -> Result<Vec<Grant>, Late> {
-        let (compiled, selection) = (self.compiled, self.selection);
-        let (teams, mut grants) = (selection.teams_of(&compiled.state, user), Vec::new());
-        if selection.teams.is_some() && !teams.is_empty() && user.team().is_none() {
-            // What else lets them in there is their other work.
-            let limit: Limit<'_> = &|policy: &Policy| match &**policy.origin() {
-                Origin::Inline { owner, .. } if teams.values().any(|team| team.uid == owner.uid) => None,
-                _ => Some(Effect::Deny),
-            };
-            let shared = self.among(targets, |target| !target.is_own && target.route.access == Access::Session);
-            let reached = self.find(
-                caller,
-                Query { targets: &shared, policies: &user.policies, limit: Some(limit), ..Query::default() },
-            )?;
-            grants = self.grouped(through, None, reached);
-            for grant in &mut grants {
-                grant.basis.through = teams.values().map(|team| uid(team.uid)).collect();
-            }
+    /// In a team's review, those of a member.
+    fn shares(&mut self, way: &Way, user: &UserEntry, caller: &Caller, targets: &[usize]) -> Result<Vec<Grant>, Late> {
+        if self.selection.teams.is_none() || user.team().is_some() {
+            return Ok(Vec::new());
         }
-        let Some(api) = self.api.filter(|api| targets.binary_search(api).is_ok()) else { return Ok(grants) };
+        let teams = self.selection.teams_of(&self.compiled.state, user);
+        // What else lets them in there is their other work.
+        let limit: Limit<'_> = &|policy: &Policy| match &**policy.origin() {
+            Origin::Inline { owner, .. } if teams.values().any(|team| team.uid == owner.uid) => None,
+            _ => Some(Effect::Deny),
+        };
+        let shared = self.among(targets, |it| !teams.is_empty() && !it.is_own && it.route.access == Access::Session);
+        let query = Query { targets: &shared, policies: &user.policies, limit: Some(limit), ..Query::default() };
+
+        let reached = self.find(caller, query)?;
+        let mut grants = self.grouped(caller, query, way, &reached)?;
+        for grant in &mut grants {
+            grant.basis.through = teams.values().map(|team| uid(team.uid)).collect();
+        }
+        Ok(grants)
+    }
+
+    fn roles(&self, way: &Way, user: &UserEntry, caller: &Caller, targets: &[usize]) -> Vec<Grant> {
+        let Some(api) = self.api.filter(|api| targets.binary_search(api).is_ok()) else { return Vec::new() };
+        let mut teams = self.selection.teams_of(&self.compiled.state, user);
+        teams.retain(|name, _| way.credential.team.is_empty() || **name == *way.credential.team);
+        let policies = [&user.policies[..], &way.policies].concat();
         let lists = |list: &Members| {
             list.users.contains(&user.reference.name)
                 || user.group_names().any(|own| list.groups.iter().any(|it| it == own))
         };
+
+        let mut grants = Vec::new();
         for team in teams.values().filter(|team| !team.is_locked) {
             let (role, act) = match team.roles().filter(|(_, list)| lists(list)).map(|(role, _)| role).max() {
                 Some(Role::Owner) => ("owner", "is about"),
                 Some(Role::Viewer) => ("viewer", "only reads"),
                 None => continue,
             };
-            if !self.reach.is_denied(caller, &user.policies, api) {
-                let (rule, condition) =
-                    (format!("{role} of team {}", team.name), format!("it {act} the team's resources"));
-                let basis =
-                    compiled.state.get(Kind::Namespace, team.uid).map(|it| Basis::of(&it.object)).unwrap_or_default();
-                let words = Words { rule, condition, is_abridged: false };
-                grants.push(Grant { basis, ..extra(through, words, &[api]) });
+            if !self.reach.is_denied(caller, &policies, api) {
+                let words =
+                    Words::new(&format!("{role} of team {}", team.name), &format!("it {act} the team's resources"));
+                let basis = self.compiled.state.get(Kind::Namespace, team.uid).map(|it| Basis::of(&it.object));
+                grants.push(Grant { basis: basis.unwrap_or_default(), ..extra(way, words, &[api]) });
             }
         }
-        Ok(grants)
+        grants
     }
 
     fn among(&self, targets: &[usize], is_wanted: impl Fn(&Target) -> bool) -> Vec<usize> {
@@ -273,59 +334,110 @@ impl<'a> Review<'a> {
         })
     }
 
-    fn find(&mut self, caller: &Caller, query: Query<'_>) -> Result<Vec<Reached>, Late> {
-        let Self { reach, words, numbers, compiled, selection, with_digests, .. } = self;
+    pub fn find(&mut self, caller: &Caller, query: Query<'_>) -> Result<Vec<Reached>, Late> {
+        let Self { reach, words, numbers, compiled, selection, .. } = self;
         let known = words.len();
-        let found = reach.find(caller, Query { with_digests: *with_digests, ..query }, &mut |outlook: &Outlook<'_>| {
-            number(words, numbers, Writer { outlook, state: &compiled.state, selection }.words())
-        });
-        self.words_bytes += self.words[known..].iter().map(Words::bytes).sum::<usize>();
-        if self.words_bytes > BYTES_MAX { Err(Late) } else { found }
+        let query = Query { with_digests: compiled.touched.is_some(), ..query };
+        let mut found = reach.find(caller, query, &mut |outlook: &Outlook<'_>| {
+            let writer = Writer {
+                outlook,
+                state: &compiled.state,
+                selection,
+                unknown: caller.part,
+                has_model: query.model.is_some(),
+                parts: OnceCell::new(),
+            };
+            writer.words().map_or(NEVER, |written| number(words, numbers, written))
+        })?;
+
+        found.retain(|it| it.outlook != NEVER);
+        self.spend(self.words[known..].iter().map(Words::bytes).sum())?;
+        Ok(found)
+    }
+
+    pub fn number(&mut self, words: Words) -> usize {
+        number(&mut self.words, &mut self.numbers, words)
+    }
+
+    pub fn spend(&mut self, bytes: usize) -> Result<(), Late> {
+        self.bytes += bytes;
+        if self.bytes > BYTES_MAX { Err(Late) } else { Ok(()) }
     }
 
     /// Whether it may allow more than what is `known` does.
     fn adds_to(&self, known: &[Reached], reached: &Reached) -> bool {
         let Ok(at) = known.binary_search_by_key(&reached.target, |it| it.target) else { return true };
-        known[at].outlook != reached.outlook && !self.words[known[at].outlook].condition.is_empty()
+        known[at].outlook != reached.outlook && !self.words[known[at].outlook].is_always()
     }
 
-    /// Adds what the gates ask, and joins Services with the same words.
-    fn grouped(&self, through: &str, session: Option<&SessionEntry>, reached: Vec<Reached>) -> Vec<Grant> {
+    /// Adds the models and what the gates ask to what `query` has found, and joins Services with the same words.
+    fn grouped(
+        &mut self,
+        caller: &Caller,
+        query: Query<'_>,
+        way: &Way,
+        reached: &[Reached],
+    ) -> Result<Vec<Grant>, Late> {
+        let scope = way.scope();
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for one in reached {
+        for one in self.with_models(caller, query, way, reached)? {
             let target = &self.targets[one.target];
-            let Some(entrance) = target.entrance(session) else { continue };
+            let Some(entrance) = target.entrance(way) else { continue };
             let needs_proof = target.route.access == Access::Session && target.route.assurance() != Assurance::ANY;
-            groups.entry((one.outlook, entrance, needs_proof)).or_default().push(one);
+            let has_tools = (target.route.mcp.is_some() || entrance == Entrance::Tool) && !scope.tools.is_empty();
+            let is_narrowed = has_tools || way.is_hidden && target.route.llm.is_some() && !scope.models.is_empty();
+            groups.entry((one.outlook, entrance, needs_proof, is_narrowed)).or_default().push(one);
         }
-        let grants = groups.into_iter().map(|((outlook, entrance, needs_proof), reached)| {
+
+        let grants = groups.into_iter().map(|((outlook, entrance, needs_proof, is_narrowed), reached)| {
             let entrance = match entrance {
                 Entrance::Any => "",
                 Entrance::Client => "the Session is of type CLIENT",
                 Entrance::ClientOrTool => "the Session is of type CLIENT or calls it as an MCP tool",
                 Entrance::Tool => "it is called as an MCP tool",
             };
-            let mut words = self.words[outlook].clone();
-            words.require(if needs_proof { "the log-in meets minAAL and maxAge" } else { "" });
-            words.require(entrance);
-            Grant { through: through.to_owned(), words, reached, is_extra: false, basis: Basis::default() }
+            let mut gates = Words::new("", if needs_proof { "the log-in meets minAAL and maxAge" } else { "" });
+            gates.require(entrance);
+            match is_narrowed {
+                true if way.is_hidden => gates.limit("only within its scope"),
+                true => gates.limit(&format!("only {}", listed("tool", scope.tools))),
+                false => {}
+            }
+            Grant { words: self.words[outlook].behind(&gates), gates, reached, ..Grant::through(way) }
         });
         let mut grants: Vec<_> = grants.collect();
         grants.sort_unstable_by_key(|grant| grant.reached[0].target);
-        grants
+        Ok(grants)
+    }
+}
+
+impl Grant {
+    fn through(way: &Way) -> Self {
+        Self { through: way.through.clone(), key: way.key.clone(), is_whole: way.is_whole, ..Self::default() }
     }
 }
 
 impl Target {
-    /// `None` if a gate is closed for this Session.
-    fn entrance(&self, session: Option<&SessionEntry>) -> Option<Entrance> {
+    /// `None` if a gate or the scope is closed for this way in.
+    fn entrance(&self, way: &Way) -> Option<Entrance> {
         let Route { is_public, access, reference, .. } = &*self.route;
-        let Some(session) = session else {
-            return Some(match self.has_tools {
-                _ if *is_public || *access != Access::Session => Entrance::Any,
-                true => Entrance::ClientOrTool,
-                false => Entrance::Client,
-            });
+        let is_within = |route: &Route| {
+            way.credential.scope.is_none() || limits::beyond(way.scope(), true, route, &Context::default()).is_none()
+        };
+        let has_tools = self.tools_at.iter().any(|route| is_within(route));
+        let is_open = match reference.name.as_str() {
+            // No rule lets a key for one team administer.
+            API_SERVICE => !way.is_without_roles && way.credential.team.is_empty(),
+            _ => is_within(&self.route),
+        };
+
+        let Some(session) = &way.session else {
+            return match has_tools {
+                _ if !is_open => has_tools.then_some(Entrance::Tool),
+                _ if *is_public || *access != Access::Session => Some(Entrance::Any),
+                true => Some(Entrance::ClientOrTool),
+                false => Some(Entrance::Client),
+            };
         };
         // Its holder can show a second factor, and a User who has left is only asked about by name.
         if gate::closed_beside_factors(session)
@@ -335,10 +447,10 @@ impl Target {
         }
         // Scopes at the control API depend on the method.
         let is_in_scope = reference.name == API_SERVICE || scope::reaches(&session.scopes, &reference.name, None);
-        if is_in_scope && (*is_public || session.kind == Type::Client) {
+        if is_open && is_in_scope && (*is_public || session.kind == Type::Client) {
             Some(Entrance::Any)
         } else {
-            self.has_tools.then_some(Entrance::Tool)
+            has_tools.then_some(Entrance::Tool)
         }
     }
 }
@@ -350,20 +462,13 @@ fn number(all: &mut Vec<Words>, numbers: &mut HashMap<Words, usize>, words: Word
     })
 }
 
-fn extra(through: &str, words: Words, targets: &[usize]) -> Grant {
-    let reached = targets.iter().map(|&target| Reached { target, outlook: 0, digest: 0 }).collect();
-    Grant { through: through.to_owned(), words, reached, is_extra: true, basis: Basis::default() }
+fn extra(way: &Way, words: Words, targets: &[usize]) -> Grant {
+    let reached = targets.iter().map(|&target| Reached { target, ..Reached::default() }).collect();
+    Grant { words, reached, is_extra: true, ..Grant::through(way) }
 }
 
-/// The names of the Services whose operations are an MCP Service's tools.
-fn behind_tools(compiled: &Compiled) -> HashSet<&str> {
-    let configs = compiled.routes.all().filter(|route| route.mcp.is_some()).flat_map(|route| {
-        let chosen = route
-            .rules
-            .iter()
-            .filter_map(|rule| if let Choice::Named(config) = &rule.choice { config.as_ref() } else { None });
-        route.config.iter().chain(chosen)
-    });
-    let servers = configs.filter_map(|config| config.servers.as_ref()).flat_map(|servers| &servers.all);
-    servers.filter_map(|server| server.service.as_deref()).collect()
+/// The names of the Services whose operations are this one's tools.
+pub fn behind_tools(route: &Route) -> impl Iterator<Item = &str> {
+    let servers = route.configs().filter_map(|config| config.servers.as_ref()).flat_map(|servers| &servers.all);
+    servers.filter_map(|server| server.service.as_deref())
 }

@@ -70,8 +70,9 @@ impl<'s> Provider<'s> {
 
     /// The policies of people that ask for one of its Groups.
     pub fn policies_that_ask(&self, compiled: &Compiled) -> Vec<Arc<Policy>> {
-        let users = compiled.state.list(Kind::User).filter_map(|user| compiled.users.user(user.object.name()));
-        let policies = users.filter(|user| user.kind == user::spec::Type::Human).flat_map(|user| &user.policies);
+        let users = compiled.state.list(Kind::User).filter_map(|user| compiled.user(user.object.name()));
+        let users: Vec<_> = users.collect();
+        let policies = users.iter().filter(|user| user.kind == user::spec::Type::Human).flat_map(|user| &user.policies);
         // In an order that is the same before and after a change.
         let distinct: BTreeMap<_, _> =
             policies.map(|policy| ((policy.digest(), Arc::as_ptr(policy)), policy)).collect();

@@ -12,7 +12,7 @@ use octelium_api::{
     name::{self, API_SERVICE},
     team::{Role, Team},
 };
-use octelium_consensus::{State, state::Term};
+use octelium_consensus::{State, Stored, state::Term};
 use tonic::Code;
 
 use super::{Compiled, holder, providers};
@@ -29,11 +29,13 @@ use crate::{
 pub const ANYONE: &str = "(anyone)";
 /// Everybody outside a team, in its own review. With their names, a team's rules could probe all Users' attributes.
 pub const OTHERS: &str = "(others)";
+const MODEL_BYTES_MAX: usize = 256;
 
 pub struct Selection {
     /// The full name.
     pub service: Option<String>,
     pub user: Option<String>,
+    pub model: Option<String>,
     /// `None` for the whole cluster.
     pub teams: Option<BTreeSet<String>>,
     /// Whether the reader has only a role in those teams.
@@ -72,7 +74,11 @@ impl Selection {
         }
         let readable = Kind::ALL.iter().copied().filter(|kind| rights.may(CORE, &Verb::Get.method(*kind))).collect();
         let service = given(&request.service).map(|service| name::canonical_service(&service));
-        let selection = Self { service, user: given(&request.user), teams, is_by_role, rights, readable };
+        if request.model.len() > MODEL_BYTES_MAX {
+            return Err(Rejection::at("model", format!("longer than {MODEL_BYTES_MAX} bytes")));
+        }
+        let model = given(&request.model);
+        let selection = Self { service, user: given(&request.user), model, teams, is_by_role, rights, readable };
         if let Some(service) = selection.service.as_ref().filter(|service| *service != API_SERVICE) {
             if is_by_role && !selection.has_service(state, service) {
                 return outside("service");
@@ -103,30 +109,35 @@ impl Selection {
     /// The Services that serve requests, by name.
     pub fn routes(&self, compiled: &Compiled) -> Vec<Arc<Route>> {
         let Compiled { state, routes, .. } = compiled;
-        // A Gateway's own Service only holds its listeners.
-        let routed = routes.routed.values().filter(|route| route.routing.is_some());
-        let all = routes.hosts.values().chain(routed).chain(&routes.api);
+        let all = routes.values().filter(|route| self.model.is_none() || route.llm.is_some());
         let all = all.filter(|route| self.service.as_ref().is_none_or(|only| *only == route.reference.name));
-        let by_name: BTreeMap<_, _> = all.map(|route| (&route.reference.name, route)).collect();
         let is_wanted = |route: &&Arc<Route>| {
             let is_suspended = route.team().and_then(|team| state.team(team)).is_some_and(|team| team.is_locked);
             route.check_served().is_ok() && !is_suspended && self.has_service(state, &route.reference.name)
         };
-        by_name.into_values().filter(is_wanted).cloned().collect()
+        all.filter(is_wanted).cloned().collect()
     }
 
     /// The names of all who may have a grant.
     pub fn holders(&self, compiled: &Compiled) -> BTreeSet<String> {
-        let Compiled { state, users, .. } = compiled;
+        self.holders_among(compiled, &mut compiled.state.list(Kind::User))
+    }
+
+    /// The same with only these Users.
+    pub fn holders_among(
+        &self,
+        compiled: &Compiled,
+        users: &mut dyn Iterator<Item = &Arc<Stored>>,
+    ) -> BTreeSet<String> {
+        let state = &compiled.state;
         let is_shown =
-            |name: &&str| !self.is_by_role || users.user(name).is_some_and(|user| self.is_insider(state, user));
+            |name: &&str| !self.is_by_role || compiled.user(name).is_some_and(|user| self.is_insider(state, &user));
         if let Some(user) = self.user.as_deref() {
             return Some(user).filter(is_shown).map(str::to_owned).into_iter().collect();
         }
         let unnamed = if self.is_by_role { vec![OTHERS.to_owned()] } else { providers::holders(state) };
         let is_in_use = |user: &&Object| !holder::is_unused_built_in(state, user);
-        let users =
-            state.list(Kind::User).map(|user| &user.object).filter(is_in_use).map(Object::name).filter(is_shown);
+        let users = users.map(|user| &user.object).filter(is_in_use).map(Object::name).filter(is_shown);
         users.chain([ANYONE]).map(str::to_owned).chain(unnamed).collect()
     }
 

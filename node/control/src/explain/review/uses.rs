@@ -102,7 +102,8 @@ impl<'a> Uses<'a> {
 
     /// The messages of a holder's grants.
     pub fn messages(&self, review: &Review<'_>, holder: &str, grants: &[Grant]) -> Vec<AccessGrant> {
-        let user = self.compiled.users.user(holder).map(|user| &**user);
+        let user = self.compiled.user(holder);
+        let user = user.as_deref();
         let mut claimed = HashSet::new();
         for Grant { basis, reached, .. } in grants {
             claimed

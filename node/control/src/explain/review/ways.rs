@@ -1,83 +1,143 @@
-//! A User's keys, Credentials, Sessions and Devices that have policies of their own. All others reach at most what the User does.
+//! A User's keys, Credentials, Sessions and Devices that have policies, grants or a scope. All others reach what the User does.
 
 use std::sync::Arc;
 
 use octelium_actors::{
     access::{ALLOW_ALL, ROOT},
-    sessions::{SessionEntry, UserEntry, gate},
+    sessions::{SessionEntry, UserEntry, credential::state_of, entry::CredentialState, gate},
+    teams,
 };
 use octelium_api::{
     Kind, Object,
-    core::{Credential, Device, device},
+    core::{Credential, Device, credential::Spec, device},
+    scope::Lists,
 };
-use octelium_policy::Policy;
-use uuid::Uuid;
+use octelium_policy::{Policy, Value};
 
 use super::{Compiled, selection::Selection, uses::Basis};
 use crate::{change::plan::key, identity::auth::credential};
 
+/// The default is any Session of the User.
+#[derive(Default)]
 pub struct Way {
     /// Such as `key ci`.
     pub through: String,
+    /// Its name, if it is a key that the reader may get.
+    pub key: Option<String>,
     pub basis: Basis,
     pub policies: Vec<Arc<Policy>>,
     /// For its gates, if it is one Session.
     pub session: Option<Arc<SessionEntry>>,
-    pub has_roles: bool,
+    pub credential: CredentialState,
+    pub is_without_roles: bool,
     /// See [`octelium_actors::access::is_root`].
     pub is_root: bool,
+    /// Whether the reader may not get it.
+    pub is_hidden: bool,
+    /// Whether all that it reaches is listed, and not only what it adds to its User.
+    pub is_whole: bool,
 }
 
-/// The User's resources that have policies.
-pub fn resources<'c>(compiled: &'c Compiled, user: &'c UserEntry) -> impl Iterator<Item = &'c Object> {
-    let kinds = [Kind::Credential, Kind::Session, Kind::Device].into_iter();
-    let all =
-        kinds.flat_map(move |kind| compiled.state.owned_by(kind, &user.reference.uid)).map(|stored| &stored.object);
-    all.filter(|object| !(object.attached_policies().is_empty() && object.inline_policies().is_empty()))
+impl Way {
+    pub fn scope(&self) -> Lists<'_> {
+        self.credential.scope.as_deref().map(Lists::from).unwrap_or_default()
+    }
 }
 
 pub fn of(compiled: &Compiled, selection: &Selection, user: &UserEntry) -> Vec<Way> {
-    let way = |object: &Object| {
-        let (mut noun, mut has_roles) = (object.kind().name(), true);
-        let session = match object {
-            Object::Credential(_) if !is_usable(compiled, object) => return None,
-            Object::Credential(it) if key::is_key(it) => {
-                noun = "key";
-                has_roles = it.spec.as_ref().is_some_and(|spec| !spec.without_roles);
-                let tokens = compiled.state.owned_by(Kind::Session, object.uid()).map(|stored| &stored.object);
-                let live =
-                    tokens.filter(|token| has_same_policies(token, object)).filter_map(|token| live(compiled, token));
-                live.max_by_key(|session| {
-                    (gate::closed_beside_factors(session).is_none(), session.principal.has_roles())
-                })
-            }
-            Object::Session(_) => {
-                let made_by = object.owners().find_map(|uid| compiled.state.get(Kind::Credential, uid));
-                if made_by.is_some_and(|by| is_usable(compiled, &by.object) && has_same_policies(object, &by.object)) {
-                    return None;
-                }
-                Some(live(compiled, object)?)
-            }
-            Object::Device(device) if !is_active(device) => return None,
-            _ => None,
-        };
-        let (named, inline) = (object.attached_policies(), object.inline_policies());
-        let mut names = named.iter().chain(inline.iter().map(|policy| &policy.name));
-        Some(Way {
-            through: if selection.may_get(object) { format!("{noun} {}", object.name()) } else { format!("a {noun}") },
-            basis: Basis::of(object),
-            policies: match &session {
-                Some(session) => session.policies.clone(),
-                None => {
-                    compiled.policies.collect(&compiled.state, named, inline, &object.reference(), user.team()).policies
-                }
-            },
-            has_roles: session.as_ref().map_or(has_roles, |session| session.principal.has_roles()),
-            is_root: user.reference.name == ROOT && names.any(|name| name == ALLOW_ALL),
-            session,
-        })
+    let kinds = [Kind::Credential, Kind::Session, Kind::Device].into_iter();
+    let owned = kinds.flat_map(|kind| compiled.state.owned_by(kind, &user.reference.uid));
+    let mut all: Vec<_> = owned.filter_map(|stored| way(compiled, selection, user, &stored.object)).collect();
+    all.sort_by(|one, other| one.key.cmp(&other.key));
+    all
+}
+
+fn way(compiled: &Compiled, selection: &Selection, user: &UserEntry, object: &Object) -> Option<Way> {
+    let key = match object {
+        Object::Credential(it) if key::is_key(it) => it.spec.as_ref(),
+        _ => None,
     };
-    resources(compiled, user).filter_map(way).collect()
+    let is_touched = key.is_some() && is_touched(compiled, object);
+    if !is_touched && key.is_none_or(has_no_lists) && !has_policies(object) {
+        return None;
+    }
+
+    let session = match object {
+        Object::Credential(_) if !is_usable(compiled, object) => return None,
+        Object::Credential(_) if key.is_some() => {
+            let tokens = compiled.state.owned_by(Kind::Session, object.uid()).map(|stored| &stored.object);
+            let live =
+                tokens.filter(|token| has_same_policies(token, object)).filter_map(|token| live(compiled, token));
+            live.max_by_key(|session| (gate::closed_beside_factors(session).is_none(), session.principal.has_roles()))
+        }
+        Object::Session(_) => {
+            let made_by = object.owners().find_map(|uid| compiled.state.get(Kind::Credential, uid));
+            if made_by.is_some_and(|by| is_usable(compiled, &by.object) && has_same_policies(object, &by.object)) {
+                return None;
+            }
+            Some(live(compiled, object)?)
+        }
+        Object::Device(device) if !is_active(device) => return None,
+        _ => None,
+    };
+    let credential = session.as_ref().map_or_else(|| state_of(&compiled.state, object), |it| it.credential.clone());
+
+    let noun = if key.is_some() { "key" } else { object.kind().name() };
+    let is_hidden = !selection.may_get(object);
+    let key = key.filter(|_| !is_hidden).map(|_| object.name().to_owned());
+    let mut names = object.attached_policies().iter().chain(object.inline_policies().iter().map(|policy| &policy.name));
+    Some(Way {
+        through: if is_hidden { format!("a {noun}") } else { format!("{noun} {}", object.name()) },
+        basis: Basis::of(object),
+        policies: session
+            .as_ref()
+            .map_or_else(|| policies(compiled, user, object, &credential), |it| it.policies.clone()),
+        is_without_roles: session
+            .as_ref()
+            .map_or(credential.is_without_roles, |session| !session.principal.has_roles()),
+        is_root: user.reference.name == ROOT && names.any(|name| name == ALLOW_ALL),
+        is_whole: key.is_some() && (is_touched || credential.scope.is_some()),
+        is_hidden,
+        key,
+        session,
+        credential,
+    })
+}
+
+/// The names of the keys that call just what their User does, as far as the reader may get them.
+pub fn plain_keys(compiled: &Compiled, selection: &Selection, user: &UserEntry) -> Vec<String> {
+    let is_plain = |object: &&Object| {
+        let Object::Credential(it @ Credential { spec: Some(spec), .. }) = object else { return false };
+        key::is_key(it) && has_no_lists(spec) && spec.team.is_empty() && !has_policies(object)
+    };
+    let all =
+        compiled.state.owned_by(Kind::Credential, &user.reference.uid).map(|stored| &stored.object).filter(is_plain);
+    let shown = all.filter(|key| !is_touched(compiled, key) && is_usable(compiled, key) && selection.may_get(key));
+    shown.map(|key| key.name().to_owned()).collect()
+}
+
+fn has_no_lists(key: &Spec) -> bool {
+    key.grants.is_empty() && key.scope.as_ref().is_none_or(|scope| Lists::from(scope).is_empty())
+}
+
+fn is_touched(compiled: &Compiled, key: &Object) -> bool {
+    compiled.touched.as_ref().is_some_and(|touched| touched.keys.contains_key(key.name()))
+}
+
+/// Those that a Session would get from `object`.
+fn policies(compiled: &Compiled, user: &UserEntry, object: &Object, credential: &CredentialState) -> Vec<Arc<Policy>> {
+    let mut all = credential.policies(&compiled.state, &compiled.policies, object, Some(object), user.team()).policies;
+    if !credential.team.is_empty() {
+        let is_member =
+            matches!(&user.team_names, Value::List(names) if names.contains(&Value::string(&credential.team)));
+        let team = compiled.state.by_name(Kind::Namespace, &credential.team).filter(|_| is_member);
+        all.push(teams::policy_of_own(&compiled.policies, team));
+    }
+    all
+}
+
+pub fn has_policies(object: &Object) -> bool {
+    !(object.attached_policies().is_empty() && object.inline_policies().is_empty())
 }
 
 /// Whether a token of the Credential works, or would if one were made.
@@ -98,6 +158,6 @@ fn has_same_policies(one: &Object, other: &Object) -> bool {
 }
 
 pub fn live(compiled: &Compiled, session: &Object) -> Option<Arc<SessionEntry>> {
-    let entry = (compiled.sessions)(Uuid::try_parse(session.uid()).ok()?.as_u128())?;
+    let entry = compiled.session(session)?;
     gate::ended(&entry, compiled.now.unix()).is_none().then_some(entry)
 }

@@ -1,81 +1,194 @@
 //! Writes an [`Outlook`] as the names of its rules and one condition. As in `why`, a rule that the reader may not get is only named.
 
+mod short_forms;
+
+use std::cell::OnceCell;
+
 use octelium_api::{
-    Kind, allow,
+    Kind, Object, allow,
+    control::AccessGrant,
     core::{Condition, condition},
     name::canonical_service,
+    require, scope,
     team::Team,
 };
 use octelium_consensus::State;
 use octelium_policy::{EvalError, Origin, Outlook, Step};
 
+use self::short_forms::Parts;
 use super::selection::Selection;
 use crate::explain::why::approvers;
 
 const SOURCE_BYTES_MAX: usize = 1_000;
 const TEXT_BYTES_MAX: usize = 4_000;
 
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Words {
     pub rule: String,
-    /// Empty for always.
+    /// What short forms and scopes leave open, such as `read-only`.
+    pub limits: String,
+    /// What else must be true.
     pub condition: String,
+    /// The marks that requirements set. They hold no request back.
+    pub marks: String,
     /// Whether a part of the condition is cut off, or withheld from the reader.
     pub is_abridged: bool,
 }
 
 impl Words {
+    pub fn new(rule: &str, condition: &str) -> Self {
+        Self { rule: rule.to_owned(), condition: condition.to_owned(), ..Self::default() }
+    }
+
     pub fn bytes(&self) -> usize {
-        self.rule.len() + self.condition.len()
+        self.rule.len() + self.limits.len() + self.condition.len() + self.marks.len()
+    }
+
+    pub fn is_always(&self) -> bool {
+        self.limits.is_empty() && self.condition.is_empty()
+    }
+
+    /// Whether they say the same, whichever rules they name.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.limits == other.limits && self.condition == other.condition && self.marks == other.marks
     }
 
     /// Puts another condition first, unless that is empty.
     pub fn require(&mut self, condition: &str) {
-        let joint = if condition.is_empty() || self.condition.is_empty() { "" } else { ", and " };
-        self.condition = [condition, joint, &self.condition].concat();
+        self.condition = joined(condition, ", and ", &self.condition);
     }
+
+    /// The same for a limit.
+    pub fn limit(&mut self, limit: &str) {
+        let limits = joined(limit, "; ", &self.limits);
+        self.is_abridged |= limits.len() > TEXT_BYTES_MAX;
+        self.limits = cut(limits, TEXT_BYTES_MAX);
+    }
+
+    /// With the limits and the condition of `gates` first.
+    pub fn behind(&self, gates: &Self) -> Self {
+        let mut words = self.clone();
+        words.require(&gates.condition);
+        words.limit(&gates.limits);
+        words
+    }
+
+    /// All but the rule.
+    pub fn summary(&self) -> String {
+        let access = match self.condition.as_str() {
+            _ if self.is_always() => "always".to_owned(),
+            "" => self.limits.clone(),
+            condition => joined(&self.limits, "; ", &format!("if {condition}")),
+        };
+        joined(&access, "; ", &self.marks)
+    }
+
+    pub fn message(&self) -> AccessGrant {
+        AccessGrant {
+            rule: self.rule.clone(),
+            condition: joined(&self.limits, "; ", &self.condition),
+            summary: if self.limits.is_empty() && self.marks.is_empty() { String::new() } else { self.summary() },
+            ..AccessGrant::default()
+        }
+    }
+}
+
+/// Leaves out the joint if a side is empty.
+fn joined(first: &str, joint: &str, second: &str) -> String {
+    [first, if first.is_empty() || second.is_empty() { "" } else { joint }, second].concat()
+}
+
+/// Like `models fast, small`.
+pub fn listed<S: std::borrow::Borrow<str>>(noun: &str, names: &[S]) -> String {
+    format!("{noun}{} {}", if names.len() == 1 { "" } else { "s" }, names.join(", "))
 }
 
 pub struct Writer<'a> {
     pub outlook: &'a Outlook<'a>,
     pub state: &'a State,
     pub selection: &'a Selection,
+    /// See [`octelium_actors::reach::Caller::part`].
+    pub unknown: Option<&'static str>,
+    /// Whether the outlook is that of one model.
+    pub has_model: bool,
+    pub parts: OnceCell<Parts<'a>>,
 }
 
-impl Writer<'_> {
-    pub fn words(&self) -> Words {
-        let Outlook { effect, steps, approvals } = self.outlook;
-        let is_named = |step: &&Step<'_>| if effect.is_some() { step.is_deciding } else { step.effect == "ALLOW" };
-        let mut rules: Vec<_> = steps.iter().filter(is_named).map(|step| self.name(step)).collect();
-        rules.dedup();
+impl<'a> Writer<'a> {
+    /// `None` if the short forms leave no request.
+    pub fn words(&self) -> Option<Words> {
+        let Outlook { effect, steps, approvals, marks, .. } = self.outlook;
+        let mut words = match effect {
+            Some(_) => Words::new(&self.names(steps.iter().filter(|step| step.is_deciding)), ""),
+            None => self.conditional()?,
+        };
 
-        let mut parts = Vec::new();
-        let mut is_abridged = false;
-        if effect.is_none() {
-            let allowed = self.allowed();
-            is_abridged |= allowed.is_abridged();
-            parts.push(allowed.text().unwrap_or_else(|| "its rules allow the request".to_owned()));
-        }
+        let allowed = format!(" when {}", words.condition);
         for step in approvals {
             let approval = step.rule.and_then(|rule| rule.approval.as_ref()).filter(|_| self.shows(step));
             let who = approval.map_or_else(|| "a person".to_owned(), approvers).replace('`', "");
-            let matches = self.matches(step);
-            is_abridged |= matches.is_abridged();
-            let when = matches.text().filter(|when| !parts.contains(when));
-            parts.push(format!("approved by {who}{}", when.map(|when| format!(" when {when}")).unwrap_or_default()));
+            let when = Some(self.occasion(step)).filter(|when| *when != allowed).unwrap_or_default();
+            words.is_abridged |= self.matches(step).is_abridged();
+            words.condition = joined(&words.condition, ", and ", &format!("approved by {who}{when}"));
+        }
+        for step in marks {
+            let mark = self.requirement(step).map_or_else(|| "a mark".to_owned(), |it| format!("mark {}", it.mark));
+            words.marks = joined(&words.marks, "; ", &format!("sets {mark}{}", self.occasion(step)));
         }
 
-        let condition = parts.join(", and ");
-        is_abridged |= condition.len() > TEXT_BYTES_MAX;
-        Words { rule: cut(rules.join("; "), TEXT_BYTES_MAX), condition: cut(condition, TEXT_BYTES_MAX), is_abridged }
+        words.is_abridged |= words.condition.len() > TEXT_BYTES_MAX;
+        Some(Words {
+            condition: cut(words.condition, TEXT_BYTES_MAX),
+            marks: cut(words.marks, TEXT_BYTES_MAX),
+            ..words
+        })
     }
 
-    /// One set of rules, the cluster's or the teams', must allow a request, and neither may deny it.
-    fn allowed(&self) -> Formula {
-        let rules = self.outlook.steps.iter().filter(|step| step.rule.is_some());
-        let (of_teams, of_cluster): (Vec<_>, Vec<_>) = rules.partition(|step| step.policy.team().is_some());
+    /// The DENY rules of short forms have the strongest priority, so each limits whatever the other rules allow.
+    fn conditional(&self) -> Option<Words> {
+        let Outlook { steps, grants, .. } = self.outlook;
+        let rules = steps.iter().filter(|step| step.rule.is_some() && !step.is_bound());
+        let (limiting, mut rules): (Vec<_>, Vec<_>) = rules.partition(|step| self.is_limit(step));
+
+        let is_bounded = steps.iter().any(Step::is_bound);
+        let mut granted = Formula::Always(true);
+        if is_bounded && grants.is_empty() {
+            return None;
+        } else if is_bounded && rules.iter().all(|step| step.effect == "ALLOW") {
+            rules = grants.iter().collect();
+        } else if is_bounded && rules.iter().any(|step| step.effect == "ALLOW" && !step.policy.is_grant()) {
+            granted = grants.iter().fold(Formula::Always(false), |any, step| any.join(OR, self.matches(step)));
+        }
+
+        let allowing: Vec<_> = rules.iter().copied().filter(|step| step.effect == "ALLOW").collect();
+        let only = self.only(&allowing);
+        let allowed = self.allowed(&rules, only.is_some()).join(AND, granted);
+        let mut words = Words::new(&self.names(allowing.iter().copied()), "");
+        words.is_abridged = allowed.is_abridged();
+        words.limit(&self.limits(&limiting, if only.is_some() { &allowing } else { &[] })?);
+        words.limit(&only.unwrap_or_default());
+
+        words.condition = match allowed {
+            Formula::Always(true) if is_bounded || !words.is_always() => String::new(),
+            allowed => allowed.text().unwrap_or_else(|| "its rules allow the request".to_owned()),
+        };
+        Some(words)
+    }
+
+    fn names(&self, steps: impl Iterator<Item = &'a Step<'a>>) -> String {
+        let mut names: Vec<_> = steps.map(|step| self.name(step)).collect();
+        names.dedup();
+        cut(names.join("; "), TEXT_BYTES_MAX)
+    }
+
+    /// One set of rules, the cluster's or the teams', must allow a request, and neither may deny it. With `has_only`, a limit
+    /// already says what the ALLOW rules match.
+    fn allowed(&self, rules: &[&Step<'_>], has_only: bool) -> Formula {
+        let (of_teams, of_cluster): (Vec<_>, Vec<_>) =
+            rules.iter().copied().partition(|step| step.policy.team().is_some());
         let first_match = |steps: &[&Step<'_>], otherwise: Formula| {
             steps.iter().rfold(otherwise, |later, step| match step.effect {
+                "ALLOW" if has_only => Formula::Always(true),
                 "ALLOW" => self.matches(step).join(OR, later),
                 _ => later.join(AND, self.matches(step).negated()),
             })
@@ -87,12 +200,16 @@ impl Writer<'_> {
         }
     }
 
-    fn matches(&self, step: &Step<'_>) -> Formula {
+    fn is_enforced(&self, step: &Step<'_>) -> Formula {
         let any = |effect| {
             let steps = self.outlook.enforcement_of(step.policy).filter(|step| step.effect == effect);
             steps.fold(Formula::Always(false), |any, step| any.join(OR, holds(step)))
         };
-        match holds(step).join(AND, any("IGNORE").negated().join(OR, any("ENFORCE"))) {
+        any("IGNORE").negated().join(OR, any("ENFORCE"))
+    }
+
+    fn matches(&self, step: &Step<'_>) -> Formula {
+        match holds(step).join(AND, self.is_enforced(step)) {
             Formula::Text { .. } if !self.shows(step) => {
                 Formula::term(format!("[{}] matches", self.name(step))).abridged_if(true)
             }
@@ -103,6 +220,7 @@ impl Writer<'_> {
                     within.negated()
                 }
             }
+            Formula::Text { .. } if let Some(in_words) = self.of_allow(step) => in_words,
             formula => formula,
         }
     }
@@ -130,9 +248,14 @@ impl Writer<'_> {
     }
 
     fn shows(&self, step: &Step<'_>) -> bool {
-        let (Origin::Named(owner) | Origin::Inline { owner, .. }) = &**step.policy.origin() else { return true };
-        let stored = owner.kind.parse::<Kind>().ok().and_then(|kind| self.state.get(kind, &owner.uid));
-        stored.is_some_and(|stored| self.selection.may_get(&stored.object))
+        matches!(**step.policy.origin(), Origin::BuiltIn(_)) || self.owner(step).is_some()
+    }
+
+    /// The resource that has the rule, if the reader may get it.
+    fn owner(&self, step: &Step<'_>) -> Option<&'a Object> {
+        let (Origin::Named(owner) | Origin::Inline { owner, .. }) = &**step.policy.origin() else { return None };
+        let stored = self.state.get(owner.kind.parse::<Kind>().ok()?, &owner.uid)?;
+        Some(&stored.object).filter(|object| self.selection.may_get(object))
     }
 }
 
@@ -149,6 +272,8 @@ fn name(step: &Step<'_>) -> String {
     let policy = match &**step.policy.origin() {
         Origin::Named(policy) => format!("Policy {}", policy.name),
         Origin::Inline { name, .. } if allow::is_field(name) => return format!("the Service's {name}"),
+        Origin::Inline { name, .. } if require::is_field(name) => return format!("the Service's {name}"),
+        Origin::Inline { name, .. } if name == scope::GRANTS => return "the key's grant".to_owned(),
         Origin::Inline { owner, name } => {
             let policy = if name.is_empty() { "policy".to_owned() } else { format!("policy {name}") };
             match owner.kind.as_str() {

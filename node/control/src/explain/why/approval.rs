@@ -10,7 +10,7 @@ use octelium_api::{
 use octelium_http::Code;
 
 use super::{
-    Recorded,
+    Recorded, requirements,
     words::{Words, the_rule},
 };
 
@@ -52,16 +52,21 @@ pub(super) fn waiting(all: &Explanation, rule: Option<&ExplainedRule>) -> Words 
             format!("See where it stands with `octeliumctl describe approval {id}`, and repeat it once it is approved.")
         }
     };
-    let summary = format!("{} allows it only with the approval of {who}{more}.", the_rule(rule));
+    let verb = if rule.is_some_and(requirements::is_one) { "asks for" } else { "allows it only with" };
+    let summary = format!("{} {verb} the approval of {who}{more}.", the_rule(rule));
     (Verdict::NeedsApproval, Cause::Approval, summary, advice)
 }
 
 /// A request for which nobody would be asked.
 pub(super) fn impossible(rule: Option<&ExplainedRule>) -> Words {
     let summary = format!("{} asks for approval, which this request can't get.", the_rule(rule));
-    let advice = "Anonymous callers, gRPC calls, files, batches and the control API can't be approved, and a WORKLOAD User needs \
-                  `approval.group`. If it should pass, change that rule, or add an ALLOW rule with a lower `priority`.";
-    (Verdict::Denied, Cause::Approval, summary, advice.to_owned())
+    let cause = "Anonymous callers, gRPC calls, files, batches and the control API can't be approved, and a WORKLOAD User needs \
+                  `approval.group`.";
+    let remedy = match rule {
+        Some(rule) if requirements::is_one(rule) => requirements::remedy(rule),
+        _ => "If it should pass, change that rule, or add an ALLOW rule with a lower `priority`.".to_owned(),
+    };
+    (Verdict::Denied, Cause::Approval, summary, format!("{cause} {remedy}"))
 }
 
 /// A request that has ended with a code of approvals; `None` for other codes.
@@ -94,5 +99,7 @@ pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&ExplainedRule>
 pub(super) fn given(all: &Explanation, record: &Recorded, rule: Option<&ExplainedRule>) -> String {
     let names: Vec<_> = record.text("/approval/approvers").split_whitespace().collect();
     let by = if names.is_empty() { String::new() } else { format!(" by `{}`", names.join("` and `")) };
-    format!("{} allows it, as it was approved{by}.", the_rule(asking(all, rule)))
+    let rule = asking(all, rule);
+    let outcome = if rule.is_some_and(requirements::is_one) { "is met" } else { "allows it" };
+    format!("{} {outcome}, as it was approved{by}.", the_rule(rule))
 }

@@ -72,6 +72,7 @@ impl Case {
         {
             all.advice = format!("Note that {cause}.");
         }
+        all.notes.extend(self.notes_on_key(&all, &mut censor));
         all.notes.extend(self.notes_on_marks(decided.verdict, &mut censor));
         self.advise_on_route(&mut all);
         all.withheld = censor.withheld;
@@ -249,6 +250,9 @@ impl Recorded {
             (&mut all.approval_id, "/approval/id"),
         ] {
             self.text(pointer).clone_into(field);
+        }
+        if self.at("/key/isAPIKey") == true {
+            self.text("/key/name").clone_into(&mut all.key);
         }
         let [uid, name] = ["/task/id", "/task/name"].map(|pointer| self.text(pointer).to_owned());
         all.task_ref =

@@ -11,7 +11,7 @@ use octelium_actors::{
 };
 use octelium_api::{control::explanation::Verdict, name::API_SERVICE};
 use octelium_http::{Code, Rejection};
-use octelium_policy::{LlmField, McpField, OpenApiField, OwnedRequest, Value};
+use octelium_policy::{LlmField, McpField, OpenApiField, OwnedRequest, Request, Value};
 use serde_json::Value as Json;
 
 use super::{
@@ -222,6 +222,14 @@ fn add_operation(Seen { request, unknown, .. }: &mut Seen, route: &Route, mcp_se
     request.openapi = OpenApiField::ALL.iter().map(member).collect();
 }
 
+/// Resolves the recorded name of a model in this state.
+fn add_provider_models(Seen { request, unknown, .. }: &mut Seen, route: &Route) {
+    if let Ok(Value::String(model)) = request.llm(LlmField::Model) {
+        unknown.retain(|part| LlmField::named(part) != Some(LlmField::ProviderModels));
+        request.llm.push((LlmField::ProviderModels, Ok(route.provider_models(&model))));
+    }
+}
+
 impl World {
     /// The recorded request at its own time, with the Service and the caller of this state.
     pub fn replay(&self, record: &Recorded) -> Case {
@@ -251,6 +259,7 @@ impl World {
         if record.text("/entry/common/mode") != route.mode.as_str_name() {
             case.seen.unknown.push("request");
         }
+        add_provider_models(&mut case.seen, route);
         add_operation(&mut case.seen, route, record.mcp_service(), record.text("/entry/info/http/operation"));
         self.reader.reread(&mut case.seen.request, route);
         if route.access == Access::Session && !case.seen.is_preflight {

@@ -3,12 +3,15 @@
 use std::{fmt::Write, sync::Arc};
 
 use octelium_actors::teams::ShareRule;
-use octelium_api::control::{ExplainedPart, ExplainedRule, explained_rule::Outcome};
+use octelium_api::{
+    control::{ExplainedPart, ExplainedRule, explained_rule::Outcome},
+    require, scope,
+};
 use octelium_policy::{
     Context, Effect, EvalError, OpenApiField, Origin, Part, Policy, Reads, Step, Trace, Value, trace, trace_approvals,
 };
 
-use super::{approvers, recorded::text, rights::Censor, tool::add_new};
+use super::{approvers, recorded::text, requirements, rights::Censor, short_forms, tool::add_new};
 
 pub(super) const RULES_MAX: usize = 50;
 /// The most parts of one rule, and of all but the one that decides.
@@ -71,12 +74,19 @@ pub(super) fn explain(
         step
     }));
     steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, name)| censor.shows_named(kind, name)));
+    // These only keep a route's requirements from other paths.
+    steps.retain(|step| step.rule.is_some() || !require::is_field(step.policy.origin().inline_name()));
     let (mut parts_left, count) = (PARTS_MAX[1], steps.len());
     let fitting = steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding);
     for (_, step) in fitting.take(RULES_MAX) {
-        let parts = step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });
+        let mut parts =
+            step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });
         parts_left = parts_left.saturating_sub(parts.len());
-        rules.shown.push(ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) });
+        short_forms::reword(censor.case, step, &mut parts);
+
+        let mut shown = ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) };
+        rules.notes.extend(requirements::reword(step, &parts, &mut shown));
+        rules.shown.push(shown);
     }
     let left_out = count - rules.shown.len();
     rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were evaluated.")));
@@ -132,6 +142,7 @@ pub(super) fn owner(origin: &Origin) -> Option<(&str, &str)> {
 /// A rule without its outcome and its parts.
 fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule {
     let (kind, resource) = owner(origin).unwrap_or_default();
+    let name = if origin.inline_name() == scope::GRANTS { scope::GRANTS } else { name };
     let (kind, resource, name) = (kind.to_owned(), resource.to_owned(), name.to_owned());
     ExplainedRule {
         kind,

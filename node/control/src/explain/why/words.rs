@@ -1,22 +1,23 @@
 //! Says what has decided a request, and what to do about it.
 
 use octelium_actors::teams::ShareRule;
-use octelium_api::allow;
 use octelium_api::control::{
     ExplainedRule, Explanation,
     explained_rule::Outcome,
     explanation::{Cause, Verdict},
 };
+use octelium_api::{allow, scope};
 use octelium_http::Code;
 
 use super::{
     Recorded,
     approval::{self, APPROVED, REQUIRED},
+    requirements,
     rules::DecidingRule,
 };
 
-/// Each gate's reason, what it means, and what opens it. `USER` and `SESSION` stand for names.
-const GATES: [(&str, &str, &str); 15] = [
+/// Each gate's reason, what it means, and what opens it. `USER`, `SESSION`, `KEY` and `SERVICE` stand for names.
+const GATES: [(&str, &str, &str); 19] = [
     (
         "SESSION_NOT_ACTIVE",
         "The Session waits for approval, or was rejected.",
@@ -71,6 +72,26 @@ const GATES: [(&str, &str, &str); 15] = [
         "TASK_TOOL",
         "The task may only call the tools that it lists.",
         "Start a task with another `--tool`, or without one.",
+    ),
+    (
+        "KEY_SERVICE",
+        "The key's Services don't include this one.",
+        "No Policy can widen a scope. Add the Service: `octeliumctl set key KEY services+=SERVICE`.",
+    ),
+    (
+        "KEY_MODEL",
+        "The key may only call the models that it lists.",
+        "No Policy can widen a scope. Use another key, or add a model: `octeliumctl set key KEY models+=NAME`.",
+    ),
+    (
+        "KEY_TOOL",
+        "The key may only call the tools that it lists.",
+        "No Policy can widen a scope. Use another key, or add a tool: `octeliumctl set key KEY tools+=NAME`.",
+    ),
+    (
+        "KEY_TEAM",
+        "The key works for one team, and the model admits its User only for another.",
+        "Use a key for that other team, or add the key's team to the `allow` of the model or provider: `octeliumctl edit service SERVICE`.",
     ),
 ];
 
@@ -140,7 +161,10 @@ pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&DecidingR
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
 pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
     match rule {
-        Some(rule) if allow::is_field(&rule.name) => format!("`{}` of {}", rule.name, rule.policy),
+        Some(rule) if requirements::is_one(rule) => format!("The requirement `{}` of {}", rule.name, rule.policy),
+        Some(rule) if allow::is_field(&rule.name) || rule.name == scope::GRANTS => {
+            format!("`{}` of {}", rule.name, rule.policy)
+        }
         Some(rule) if !rule.name.is_empty() => format!("The rule `{}` of {}", rule.name, rule.policy),
         Some(rule) => format!("A rule of {}", rule.policy),
         None => "A rule".to_owned(),
@@ -150,12 +174,17 @@ pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
 fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRule>) -> Words {
     if let Some((name, summary, advice)) = GATES.iter().find(|(name, ..)| *name == all.reason) {
         let mut advice = (*advice).to_owned();
-        for (word, name) in
-            [("SESSION", &all.session), ("USER", &all.user)].into_iter().filter(|(_, name)| !name.is_empty())
-        {
+        if name.starts_with("KEY_") && all.service == octelium_api::name::API_SERVICE {
+            "A key with a scope may only ask about itself here. Log in, or use a key that administers."
+                .clone_into(&mut advice);
+        }
+        // The names of models and tools are the caller's own text, which must not get into a command.
+        let names = [("SESSION", &all.session), ("USER", &all.user), ("KEY", &all.key), ("SERVICE", &all.service)];
+        for (word, name) in names.into_iter().filter(|(_, name)| !name.is_empty()) {
             advice = advice.replace(word, name);
         }
-        let cause = if *name == "SCOPE_UNAUTHORIZED" || name.starts_with("TASK_") { Cause::Scope } else { Cause::Gate };
+        let is_of_scope = ["SCOPE_", "TASK_", "KEY_"].iter().any(|start| name.starts_with(start));
+        let cause = if is_of_scope { Cause::Scope } else { Cause::Gate };
         return (Verdict::Denied, cause, (*summary).to_owned(), advice);
     }
     let deciding = rule.filter(|rule| !rule.error.is_empty()).or(all
@@ -182,6 +211,13 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRu
                 format!("The caller belongs to team `{team}`, with which this {what} isn't shared."),
                 format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),
             )
+        }
+        ("POLICY_MATCH", Some(rule)) if requirements::is_one(rule) && error.is_empty() => (
+            format!("{subject} lets callers only read, and this request may change something."),
+            requirements::remedy(rule),
+        ),
+        ("POLICY_MATCH", Some(rule)) if rule.name == allow::OF_SERVICE && error.is_empty() => {
+            not_listed(rule, "and no Policy can admit others")
         }
         ("POLICY_MATCH", Some(rule)) if allow::is_field(&rule.name) && error.is_empty() => {
             not_listed(rule, "and so denies it")

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use octelium_actors::{login::settings, sessions::SessionEntry};
+use octelium_actors::{
+    login::{edition, settings},
+    sessions::SessionEntry,
+};
 use octelium_api::{
     Kind, Object,
     core::{
@@ -10,6 +13,7 @@ use octelium_api::{
         scope::{self, service::Filter},
     },
     duration,
+    edition::Edition,
     level::Level,
     meta::Metadata,
     name,
@@ -42,6 +46,11 @@ fn keys_of(state: &State, session: &SessionEntry) -> Vec<Credential> {
 }
 
 impl Logins {
+    /// The cluster's edition, which every Session may know.
+    pub fn edition(&self) -> Edition {
+        edition(&self.0.store.state())
+    }
+
     /// How long a personal key lasts; `None` if people can't make any.
     pub fn personal_key_life(&self) -> Option<Duration> {
         life(&self.0.store.state())

@@ -41,7 +41,7 @@ pub(crate) async fn clear(inner: &Inner, actor: &Actor, request: &ClearMarksRequ
         if targets.iter().all(|target| is_own(person, target)) {
             plan.record_as_self_service(&person.user.reference.name);
         }
-        let removed = targets.iter().filter_map(|target| remove(plan, &target.reference.uid));
+        let removed = targets.iter().filter_map(|target| remove(inner, plan, &target.reference.uid));
         Ok::<BTreeSet<_>, Rejection>(removed.flatten().collect())
     });
     Ok(clearing.await?.value.into_iter().collect())
@@ -110,13 +110,15 @@ fn check_apart(person: &SessionEntry, target: &SessionEntry) -> Result<(), Rejec
 }
 
 /// `None` if the Session has no marks.
-fn remove(plan: &mut Plan, uid: &str) -> Option<Vec<String>> {
+fn remove(inner: &Inner, plan: &mut Plan, uid: &str) -> Option<Vec<String>> {
     let before = plan.state().get(Kind::Session, uid)?.clone();
     let Object::Session(mut session) = before.object.clone() else { return None };
     let status = session.status.as_mut().filter(|status| !status.marks.is_empty())?;
     let marks = std::mem::take(&mut status.marks);
     status.mark_sources.clear();
     plan.edit(&before, session);
+    // Without marks, it needs no room.
+    super::resume::keep(inner, plan, uid).ok();
     plan.record(RevisionChange {
         kind: Kind::Session.name().to_owned(),
         name: before.object.name().to_owned(),

@@ -7,10 +7,11 @@ use octelium_api::{
         self,
         session::{
             spec::State,
-            status::{Authentication, AuthenticatorAction, Task},
+            status::{Authentication, AuthenticatorAction},
         },
         user,
     },
+    scope::Lists,
 };
 use octelium_tokens::{Token, TokenKind};
 use serde_json::{Value, json};
@@ -105,17 +106,20 @@ fn active(inner: &Inner, text: &str, own: Option<&VerifiedCredential>, now: Now)
     Some(document)
 }
 
-/// The scopes of a Session, with spaces between them. Of a task's lists, the innermost is the narrowest.
+/// The scopes of a Session, with spaces between them. Of the lists of its key and tasks, the innermost is the narrowest.
 pub(super) fn scope_of(entry: &SessionEntry) -> String {
-    let of_tasks = |prefix: &str, list: fn(&Task) -> &Vec<String>| {
-        let innermost = entry.tasks().iter().map(|task| list(&task.grant)).rfind(|list| !list.is_empty());
+    let of_tasks = entry.tasks().iter().map(|task| Lists::from(&task.grant));
+    let all: Vec<_> = entry.scope_of_key().into_iter().chain(of_tasks).collect();
+    let narrowest = |prefix: &str, list: fn(Lists<'_>) -> &[String]| {
+        let innermost = all.iter().copied().map(list).rfind(|list| !list.is_empty());
         Vec::from_iter(innermost.into_iter().flatten().map(|name| format!("{prefix}:{name}")))
     };
-    let mut services = of_tasks("service", |task| &task.services);
+
+    let mut services = narrowest("service", |lists| lists.services);
     if services.is_empty() {
         services.extend(entry.scopes.iter().filter_map(scope::text));
     }
-    [services, of_tasks("model", |task| &task.models), of_tasks("tool", |task| &task.tools)].concat().join(" ")
+    [services, narrowest("model", |lists| lists.models), narrowest("tool", |lists| lists.tools)].concat().join(" ")
 }
 
 /// The gates that every request of the Session passes.

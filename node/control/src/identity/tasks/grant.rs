@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_actors::sessions::{SessionEntry, TaskLink, task::DEPTH_MAX};
+use octelium_actors::{
+    login::edition,
+    sessions::{SessionEntry, TaskLink, limits::covers_model, task::DEPTH_MAX},
+};
 use octelium_api::{
     Object, amount,
     control::CreateTaskRequest,
@@ -13,6 +16,7 @@ use octelium_api::{
     },
     meta::ObjectReference,
     name,
+    scope::Lists,
     suggest::did_you_mean,
     team,
 };
@@ -37,7 +41,7 @@ fn too_much(path: &str, message: String) -> Rejection {
     Violation::coded(Code::PermissionDenied, path, message).into()
 }
 
-/// The name and limits of a child of `parent`. Its Services have yet to pass [`check_services`].
+/// The name and limits of a child of `parent`. Its lists have yet to pass [`check`].
 pub(super) fn of(parent: &SessionEntry, request: &CreateTaskRequest) -> Result<Task, Rejection> {
     let chain = parent.tasks();
     if chain.len() >= DEPTH_MAX {
@@ -49,9 +53,9 @@ pub(super) fn of(parent: &SessionEntry, request: &CreateTaskRequest) -> Result<T
     Ok(Task {
         name: name_of(&request.name)?,
         parent_ref: Some(lasting(&parent.reference)),
-        services: list("services", &services, chain, |task| &task.services)?,
-        models: list("models", &request.models, chain, |task| &task.models)?,
-        tools: list("tools", &request.tools, chain, |task| &task.tools)?,
+        services: list("services", &services)?,
+        models: list("models", &request.models)?,
+        tools: list("tools", &request.tools)?,
         budget: budget(request, chain)?,
         is_ceiling: request.is_ceiling,
         ..Task::default()
@@ -76,12 +80,7 @@ fn name_of(given: &str) -> Result<String, Rejection> {
     Ok(name.to_owned())
 }
 
-fn list(
-    path: &str,
-    given: &[String],
-    chain: &[Arc<TaskLink>],
-    of_task: fn(&Task) -> &Vec<String>,
-) -> Result<Vec<String>, Rejection> {
+fn list(path: &str, given: &[String]) -> Result<Vec<String>, Rejection> {
     if given.len() > LIST_ITEMS_MAX || given.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX {
         return Err(Rejection::at(path, format!("at most {LIST_ITEMS_MAX} names, with {LIST_BYTES_MAX} bytes in all")));
     }
@@ -91,11 +90,6 @@ fn list(
         if item.is_empty() || start.contains(|sign: char| sign == '*' || sign.is_control()) {
             let message = format!("`{}` must be a name, with `*` only at its end", item.escape_debug());
             return Err(Rejection::at(path, message));
-        }
-        // Only a pattern that is at least as short covers a pattern, since no name has a `*`.
-        if let Some(link) = chain.iter().rev().find(|link| !team::covers(of_task(&link.grant), item)) {
-            let (name, has) = (&link.grant.name, of_task(&link.grant).join("`, `"));
-            return Err(too_much(path, format!("`{item}` is more than task `{name}` has: `{has}`")));
         }
         if !items.contains(item) {
             items.push(item.clone());
@@ -121,8 +115,55 @@ fn budget(request: &CreateTaskRequest, chain: &[Arc<TaskLink>]) -> Result<String
     Ok(dollars(amount))
 }
 
+/// Refuses what the view's caller can't pass on to a task.
+pub(super) fn check(view: &CallerView, task: &Task) -> Result<(), Rejection> {
+    let asked = Lists::from(task);
+    let closes = edition(&view.state).tasks_narrow_like_keys();
+    for link in view.session.tasks().iter().rev() {
+        check_within(view, asked, Lists::from(&link.grant), closes, &format!("task `{}`", link.grant.name))?;
+    }
+    if let Some(scope) = view.session.scope_of_key() {
+        check_within(view, asked, scope, true, "its key")?;
+    }
+    check_services(view, &task.services)
+}
+
+/// `closes`: whether the models or tools in `scope` can close all else.
+fn check_within(
+    view: &CallerView,
+    asked: Lists<'_>,
+    scope: Lists<'_>,
+    closes: bool,
+    holder: &str,
+) -> Result<(), Rejection> {
+    let has_by_other_name = |model: &str| {
+        let mut covering = view.routes.all().filter(|it| it.llm.is_some() && covers_model(scope.models, it, model));
+        covering.any(|route| view.find("", &route.reference.name).is_ok())
+    };
+    let lists = [
+        ("services", asked.services, scope.services),
+        ("models", asked.models, scope.models),
+        ("tools", asked.tools, scope.tools),
+    ];
+
+    for (path, items, has) in lists {
+        let is_closed = closes && scope.closes_the_rest() && has.is_empty() && path != "services";
+        if is_closed && !items.is_empty() {
+            let only = [scope.models, scope.tools].concat().join("`, `");
+            return Err(too_much(path, format!("{holder} has no {path}, only `{only}`")));
+        }
+
+        // Only a pattern that is at least as short covers a pattern, since no name has a `*`.
+        let is_covered = |item: &str| team::covers(has, item) || path == "models" && has_by_other_name(item);
+        if let Some(item) = items.iter().find(|item| !is_covered(item)) {
+            return Err(too_much(path, format!("`{item}` is more than {holder} has: `{}`", has.join("`, `"))));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses Services that a task of the view's caller couldn't call. Those that the caller can't see are like missing ones.
-pub(super) fn check_services(view: &CallerView, services: &[String]) -> Result<(), Rejection> {
+fn check_services(view: &CallerView, services: &[String]) -> Result<(), Rejection> {
     for service in services {
         let shown = short(service);
         if view.find("", service).is_err() {

@@ -54,7 +54,8 @@ impl Seeker {
     /// Whether all tasks of its User are its own. What is confined to less than its User learns nothing of that User's other work.
     pub fn sees_all_own(&self) -> bool {
         let SessionEntry { task, scopes, principal, credential, .. } = &*self.session;
-        task.is_none() && scopes.is_empty() && principal.has_roles() && credential.team.is_empty()
+        let is_narrowed = !scopes.is_empty() || credential.scope.is_some() || !credential.team.is_empty();
+        task.is_none() && principal.has_roles() && !is_narrowed
     }
 
     pub fn is_own(&self, task: &SessionEntry) -> bool {

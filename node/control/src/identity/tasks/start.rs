@@ -11,11 +11,12 @@ use octelium_api::{
         session::{
             Spec, Status,
             spec::State,
-            status::{Authentication, Task, Type},
+            status::{Authentication, MarkSource, Task, Type},
         },
     },
     duration, marks,
     meta::{Metadata, ObjectReference},
+    scope::Lists,
 };
 use tokio::time::timeout;
 use tonic::Code;
@@ -28,13 +29,14 @@ use super::{
 use crate::{
     Inner,
     change::{
-        plan::{Actor, Plan, session_name},
+        plan::{Actor, Id, Plan, session_name},
         rejection::Rejection,
     },
     identity::{
         auth::{credential::session_of, session::tokens},
         caller_view::CallerView,
         login::CallingToken,
+        marks::{MarkError, add, extend, resume},
         recovery,
     },
 };
@@ -82,9 +84,10 @@ pub(crate) async fn start(
     request: &CreateTaskRequest,
 ) -> Result<Started, Rejection> {
     let grant = Task { actor_ref: agent.map(grant::lasting), ..grant::of(&parent.session, request)? };
-    if !grant.services.is_empty() {
-        let (view, services) = (CallerView::of(inner, parent.session.clone()), grant.services.clone());
-        let checked = inner.one_listing(move || grant::check_services(&view, &services)).await;
+    if !Lists::from(&grant).is_empty() {
+        let view = CallerView::of(inner, parent.session.clone());
+        let asked = grant.clone();
+        let checked = inner.one_listing(move || grant::check(&view, &asked)).await;
         checked.map_err(|status| Rejection::new(status.code(), status.message()))??;
     }
     let actor = Actor { operation: "task".to_owned(), ..Actor::default() };
@@ -97,14 +100,10 @@ pub(crate) async fn start(
         }
         let life = grant::life(parent, request.duration_seconds, plan.now().unix())?;
         limits::make_room(plan, &parent.session)?;
-        let mut session = session(plan, parent, grant.clone(), life).ok_or_else(session_ended)?;
-        // Only the outermost task holds marks.
-        let root = session_of(plan.get(Kind::Session, &parent.session.reference.uid))
-            .filter(|_| parent.session.task.is_none());
-        if let Some(of_root) = root.and_then(|root| root.status.as_ref()) {
-            marks::copy(of_root, session.status.get_or_insert_default());
-        }
-        Ok(plan.make(session))
+        let session = session(plan, parent, grant.clone(), life).ok_or_else(session_ended)?;
+        let resumed = resume::marks_of(inner, plan, &parent.session.user.reference.uid, &request.resumes)?;
+        make_with_marks(inner, plan, &parent.session, session, &resumed)
+            .map_err(|error| Rejection::new(Code::FailedPrecondition, error.to_string()))
     });
     let done = starting.await?;
     if timeout(ENTRY_WITHIN, inner.store.views.sessions.reached(done.index)).await.is_err() {
@@ -115,7 +114,38 @@ pub(crate) async fn start(
     let tokens = session_of(done.object(&done.value)).and_then(|session| tokens(session, &inner.token_keys()));
     let unusable = || Rejection::new(Code::Unavailable, "the task's parent has changed meanwhile; try again");
     let ((entry, task), tokens) = entry.zip(task).zip(tokens).ok_or_else(unusable)?;
+    let task = control::Task { has_resumed: !request.resumes.is_empty() && resume::is_available(inner), ..task };
     Ok(Started { entry, task, access_token: tokens.access })
+}
+
+/// Only the outermost task holds marks: those of its root, and those of the tasks that it or a descendant resumes.
+fn make_with_marks(
+    inner: &Inner,
+    plan: &mut Plan,
+    parent: &SessionEntry,
+    mut session: Session,
+    resumed: &[MarkSource],
+) -> Result<Id, MarkError> {
+    if let Some(outermost) = parent.tasks().first() {
+        if !resumed.is_empty() {
+            add(inner, plan, &outermost.id, resumed)?;
+        }
+        return Ok(plan.make(session));
+    }
+
+    let status = session.status.get_or_insert_default();
+    if let Some(of_root) = session_of(plan.get(Kind::Session, &parent.reference.uid)).and_then(|it| it.status.as_ref())
+    {
+        marks::copy(of_root, status);
+    }
+    extend(status, resumed, plan.now().timestamp())?;
+
+    let is_marked = !status.marks.is_empty();
+    let id = plan.make(session);
+    if is_marked {
+        resume::keep(inner, plan, &id.1)?;
+    }
+    Ok(id)
 }
 
 fn session(plan: &Plan, parent: &Parent, grant: Task, life: Duration) -> Option<Session> {

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use octelium_api::name;
 use serde_json::{Map, Value, json};
 
 use super::refused_request;
@@ -25,7 +26,7 @@ const OF_HTTP: [Kept; 3] = [
 const OF_RECORD: [Kept; 10] = [
     (
         "",
-        "apiVersion kind metadata team task grpcStatus isAborted clientAddress host plugin versions requestId \
+        "apiVersion kind recordVersion metadata team key task grpcStatus isAborted clientAddress host plugin versions requestId \
          upstreamRequestId traceId",
     ),
     ("/error", "code"),
@@ -53,16 +54,26 @@ fn is_of_team(budget: &Value, scope: &Scope) -> bool {
     matches!((scope, budget["team"].as_str()), (Scope::Teams(teams), Some(team)) if teams.contains(team))
 }
 
-/// The record of a request to the team's own Service, without the amounts of Budgets that the team may not read.
-pub fn without_foreign_budgets<'l>(line: &'l [u8], scope: &Scope) -> Cow<'l, [u8]> {
-    if *scope == Scope::All || memchr::memmem::find(line, b"\"budgets\":").is_none() {
+/// Removes the scope of a key that isn't the team's, as it may name the Services of others. Returns whether there was one.
+fn hide_foreign_scope(record: &mut Value, scope: &Scope) -> bool {
+    let is_for_team = record["team"]["uid"].as_str().is_some_and(|uid| scope.has_team(uid));
+    let is_own =
+        is_for_team && record["key"]["name"].as_str().and_then(name::suffix) == record["team"]["name"].as_str();
+    let foreign = record.get_mut("key").and_then(Value::as_object_mut).filter(|_| !is_own);
+    foreign.and_then(|key| key.remove("scope")).is_some()
+}
+
+/// The record of a request to the team's own Service, without the amounts of Budgets and the scope that the team may not read.
+pub fn without_foreign_limits<'l>(line: &'l [u8], scope: &Scope) -> Cow<'l, [u8]> {
+    let has = |member: &[u8]| memchr::memmem::find(line, member).is_some();
+    if *scope == Scope::All || !(has(b"\"budgets\":") || has(b"\"scope\":")) {
         return line.into();
     }
     let mut record = serde_json::from_slice::<Value>(line).unwrap_or_default();
+    let mut has_changed = hide_foreign_scope(&mut record, scope);
     let budgets = record.pointer_mut(BUDGETS).and_then(Value::as_array_mut).into_iter().flatten();
     // One with a unit is a plugin of that Service.
     let foreign = budgets.filter(|budget| budget["unit"].is_null() && !is_of_team(budget, scope));
-    let mut has_changed = false;
     for budget in foreign.filter_map(Value::as_object_mut) {
         budget.retain(|name, _| matches!(name.as_str(), "plugin" | "key" | "reserved" | "charged"));
         has_changed = true;
@@ -115,6 +126,7 @@ fn abridge(whole: &Value, scope: &Scope) -> Value {
     if whole["entry"]["common"]["reason"]["type"] == "PER_RESOURCE" && whole["error"]["code"] == "DENIED" {
         keep("/error", "code cause");
     }
+    hide_foreign_scope(&mut kept, scope);
     // A caller that the rules deny learns nothing of the Service's document.
     let (common, operation) = (&whole["entry"]["common"], &whole["entry"]["info"]["http"]["operation"]);
     if operation.is_string() && (common["status"] == "ALLOWED" || whole["approval"].is_object()) {

@@ -8,6 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use octelium_api::control::AccessLogFilter;
 use octelium_consensus::{
     Member,
     question::{Outcome, Question, Request, Unanswered},
@@ -15,6 +16,7 @@ use octelium_consensus::{
 };
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{sleep, timeout},
@@ -95,6 +97,27 @@ pub struct Answers {
     /// About the nodes that are left out.
     pub warnings: Vec<String>,
     pub has_missing_node: bool,
+}
+
+/// Appended to the answer to a question about a key. Releases up to 0.5.0 ignore that filter.
+#[derive(Message)]
+pub struct KeyFilter {
+    #[prost(bool, tag = "110")]
+    pub is_applied: bool,
+}
+
+impl Answers {
+    /// Leaves out the nodes that have ignored the filter's key.
+    pub fn filtered_by(mut self, filter: &AccessLogFilter, reader: &Reader) -> Self {
+        let has_ignored =
+            |answer: &[u8]| !filter.key.is_empty() && !KeyFilter::decode(answer).is_ok_and(|it| it.is_applied);
+        for (node, _) in self.by_node.extract_if(.., |(_, answer)| has_ignored(answer)) {
+            let name = reader.name_of(node);
+            self.warnings.push(format!("{name} runs an older version, which names no keys: its records are missing"));
+            self.has_missing_node = true;
+        }
+        Self { warnings: distinct(self.warnings), ..self }
+    }
 }
 
 /// Sends each node the question with the body for its ID, if there is one.
@@ -178,4 +201,24 @@ pub fn distinct(mut warnings: Vec<String>) -> Vec<String> {
     warnings.sort();
     warnings.dedup();
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use octelium_api::control::AccessLogPage;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_ignores_the_key_is_left_out_with_a_warning() {
+        let older = AccessLogPage { ring: 1, ..Default::default() }.encode_to_vec();
+        let newer = [older.clone(), KeyFilter { is_applied: true }.encode_to_vec()].concat();
+        let answers = Answers { by_node: vec![(1, older.into()), (2, newer.into())], ..Answers::default() };
+        let reader = Reader::own("uid");
+
+        let answers = answers.filtered_by(&AccessLogFilter::default(), &reader);
+        assert_eq!((answers.by_node.len(), answers.warnings.len()), (2, 0));
+        let answers = answers.filtered_by(&AccessLogFilter { key: "ci".to_owned(), ..Default::default() }, &reader);
+        assert!(matches!(answers.by_node[..], [(2, _)]) && answers.has_missing_node && answers.warnings.len() == 1);
+    }
 }

@@ -16,6 +16,8 @@ pub struct Record<'a> {
     pub service: &'a str,
     pub user: &'a str,
     pub user_uid: &'a str,
+    /// The name of its Credential.
+    pub key: &'a str,
     pub path: String,
     pub is_portal_page: bool,
     pub is_of_model: bool,
@@ -46,6 +48,7 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
         metadata,
         entry,
         team,
+        key,
         task,
         error,
         grpc_status,
@@ -84,6 +87,7 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
         user: common.user_ref.map_or("", |user| user.name),
         namespace: common.namespace_ref.map_or("", |namespace| namespace.uid),
         team: team.map_or("", |team| team.uid),
+        key: key.map_or("", |key| key.name),
         task,
         outcome,
         has_failed: matches!(outcome, Outcome::Limited | Outcome::Failed) || !is_denied && grpc_status.is_some(),
@@ -118,6 +122,7 @@ struct Line<'a> {
     #[serde(borrow)]
     entry: Entry<'a>,
     team: Option<Named<'a>>,
+    key: Option<Named<'a>>,
     task: Option<Task<'a>>,
     error: Option<Coded<&'a str>>,
     grpc_status: Option<u32>,

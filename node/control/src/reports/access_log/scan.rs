@@ -52,6 +52,9 @@ pub struct Progress {
     pub faults: Vec<String>,
     #[prost(bool, tag = "104")]
     pub is_indexing: bool,
+    /// In a search by key: up to when its records name none.
+    #[prost(int64, tag = "105")]
+    pub keyless_until: i64,
 }
 
 impl Progress {
@@ -62,10 +65,12 @@ impl Progress {
 
     /// What an answer that reaches back to `since` lacks.
     pub fn warnings(&self, node: &str, since: i64) -> Vec<String> {
-        let until = prost_types::Timestamp { nanos: 0, ..timestamp(self.dropped_until) };
-        let dropped =
-            (self.dropped_until >= since.max(1)).then(|| format!("had no room for some records up to {until}"));
-        self.faults.iter().chain(&dropped).map(|fault| format!("{node} {fault}")).collect()
+        let if_reached =
+            |end: i64| (end >= since.max(1)).then(|| prost_types::Timestamp { nanos: 0, ..timestamp(end) });
+        let dropped = if_reached(self.dropped_until).map(|until| format!("had no room for some records up to {until}"));
+        let keyless = if_reached(self.keyless_until)
+            .map(|until| format!("has records up to {until} from a version that names no keys: search those by User"));
+        self.faults.iter().chain(&dropped).chain(&keyless).map(|fault| format!("{node} {fault}")).collect()
     }
 }
 
@@ -153,6 +158,9 @@ pub fn scan(
         let evicted = coverage.evicted.iter().filter(|(share, _)| selection.concerns(share.owner));
         progress.dropped_until = evicted.map(|(_, until)| *until).max().unwrap_or(0);
         progress.kept_since = coverage.oldest;
+        if !selection.filter.key.is_empty() {
+            progress.keyless_until = store.keyless_until().unwrap_or(0);
+        }
     }
     progress.faults.extend(is_late.then(|| "is busy: its newest records may be missing".to_owned()));
     if progress.kept_since.is_none() {

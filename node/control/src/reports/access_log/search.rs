@@ -62,7 +62,7 @@ pub fn of_node(
 
 pub struct Page {
     pub response: ReadAccessLogResponse,
-    /// Whether asking again later may find more.
+    /// Whether there may be matches that it couldn't find.
     pub is_partial: bool,
 }
 
@@ -92,6 +92,7 @@ pub async fn page(inner: &Inner, reader: &Reader, mut request: ReadAccessLogRequ
     let start = Start { after: scan::encode(after), own: own.clone() };
     let body = [request.encode_to_vec(), start.encode_to_vec()].concat();
     let answers = nodes::ask(inner, reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
+    let answers = answers.filtered_by(&filter, reader);
     let now = (inner.hooks.clock.wall)();
     let selection = Selection::new(filter.clone(), &reader.scope, now);
     let again = match own {
@@ -150,7 +151,8 @@ impl Merge {
             since: Some(timestamp(since)),
             until: Some(timestamp(until)),
         };
-        Page { response, is_partial: has_missing_node || reports.iter().any(|(_, progress)| progress.is_indexing) }
+        let has_unsearched = reports.iter().any(|(_, progress)| progress.is_indexing || progress.keyless_until > 0);
+        Page { response, is_partial: has_missing_node || has_unsearched }
     }
 
     /// Applies what that node has ignored.

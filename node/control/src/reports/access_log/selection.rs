@@ -17,7 +17,7 @@ use octelium_records::access::{Owner, Term};
 use prost_types::Timestamp;
 
 use super::{
-    abridge::{abridged, for_caller, without_foreign_budgets},
+    abridge::{abridged, for_caller, without_foreign_limits},
     is_id, is_task_id,
     record::{self, Record},
 };
@@ -108,7 +108,7 @@ impl Selection {
     pub fn shown<'l>(&self, record: &Record<'_>, line: &'l [u8]) -> Cow<'l, [u8]> {
         match self.scope.has_team(record.namespace) {
             _ if self.own.is_some() => for_caller(line).into(),
-            true => without_foreign_budgets(line, &self.scope),
+            true => without_foreign_limits(line, &self.scope),
             false => abridged(line, &self.scope).into(),
         }
     }
@@ -122,10 +122,14 @@ impl Selection {
         !self.filter.task.is_empty() || self.filter.task_starts
     }
 
+    fn is_of_caller(&self) -> bool {
+        !self.filter.user.is_empty() || !self.filter.key.is_empty()
+    }
+
     /// Rules out most lines that don't match, without parsing them.
     pub fn may_match(&self, line: &[u8]) -> bool {
         let own = self.own.iter().map(|own| &own.uid);
-        [&self.filter.decision, &self.filter.user, &self.filter.service, &self.filter.task]
+        [&self.filter.decision, &self.filter.user, &self.filter.service, &self.filter.task, &self.filter.key]
             .into_iter()
             .chain(own)
             .all(|it| has(line, it))
@@ -143,7 +147,7 @@ impl Selection {
 
     /// A filter looks only at what the reader is shown, or a match would tell the rest.
     pub fn matches(&self, record: &Record<'_>) -> bool {
-        let AccessLogFilter { service, user, denied, failed, shadow, model, .. } = &self.filter;
+        let AccessLogFilter { service, user, denied, failed, shadow, model, key, .. } = &self.filter;
         let is_whole = self.own.is_none() && self.scope.has_team(record.namespace);
         let is_visible = match &self.own {
             Some(own) => !own.uid.is_empty() && record.user_uid == own.uid,
@@ -154,6 +158,7 @@ impl Selection {
             && self.is_in_view(record)
             && (service.is_empty() || record.service == service)
             && (user.is_empty() || record.user == user)
+            && (key.is_empty() || record.key == key)
             && (!denied || record.is_denied)
             && (!failed || record.has_failed || record.has_failed_attempt && is_whole)
             && (!shadow || record.has_shadow && is_whole)
@@ -193,9 +198,9 @@ impl Selection {
             (View::Unset | View::Traffic, "") if self.own.is_some() => false,
             _ if record.is_denied => true,
             (View::Unset, API_SERVICE) => false,
-            (View::Traffic, API_SERVICE) => !self.filter.user.is_empty() && is_action(&record.path),
+            (View::Traffic, API_SERVICE) => self.is_of_caller() && is_action(&record.path),
             (View::Traffic, "") => {
-                let is_hidden_page = record.is_portal_page && self.filter.user.is_empty() && !record.has_failed;
+                let is_hidden_page = record.is_portal_page && !self.is_of_caller() && !record.has_failed;
                 !is_hidden_page && !record.path.starts_with("/assets/")
             }
             _ => true,
@@ -203,7 +208,7 @@ impl Selection {
     }
 
     fn hides_administration(&self) -> bool {
-        self.view() == View::Traffic && self.filter.user.is_empty() && !self.is_of_tasks()
+        self.view() == View::Traffic && !self.is_of_caller() && !self.is_of_tasks()
     }
 
     /// What the index is asked: a record that matches has one term of each list.
@@ -218,6 +223,7 @@ impl Selection {
             (!model.is_empty()).then_some(of_model),
             (!content.is_empty()).then_some(Term::ModelPrefix("")),
             (!self.filter.task.is_empty()).then_some(Term::Task(&self.filter.task)),
+            (!self.filter.key.is_empty()).then_some(Term::Key(&self.filter.key)),
             self.filter.task_starts.then_some(Term::TaskStart),
             denied.then_some(Term::Denied),
             failed.then_some(Term::Failed),

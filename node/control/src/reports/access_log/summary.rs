@@ -124,7 +124,8 @@ pub async fn of_all(
             let after = if answered.is_empty() { Vec::new() } else { unfinished.get(&node)?.next.clone() };
             Some([&question[..], &Start { after, own: None }.encode_to_vec()].concat())
         };
-        let answers = nodes::ask(inner, reader, Question::SumRecords, &question_for).await?;
+        let answers =
+            nodes::ask(inner, reader, Question::SumRecords, &question_for).await?.filtered_by(&filter, reader);
         warnings.extend(answers.warnings);
         unfinished.clear();
         for (node, answer) in answers.by_node {
@@ -162,7 +163,9 @@ pub async fn of_all(
         all.iter_mut().for_each(NodeSummary::set_rates);
         let longest = all.iter().map(|node| node.covered_milliseconds).max().unwrap_or(0);
         let since = until.saturating_sub_unsigned(longest.saturating_mul(1_000_000));
-        let reports = reports.iter().filter(|(_, progress)| has_start || !progress.faults.is_empty());
+        let reports = reports
+            .iter()
+            .filter(|(_, progress)| has_start || !progress.faults.is_empty() || progress.keyless_until > 0);
         warnings.extend(reports.flat_map(|(name, progress)| progress.warnings(name, since)));
         SummarizeAccessLogResponse {
             since: Some(timestamp(since)),

@@ -74,7 +74,7 @@ pub async fn apply(
         _ => None,
     }));
     order.sort_by_key(|index| rank(&prepared[*index], &teams));
-    let mut answer = ApplyResponse { results: vec![ChangeResult::default(); prepared.len()], index: 0 };
+    let mut answer = ApplyResponse { results: vec![ChangeResult::default(); prepared.len()], index: 0, access: None };
     let mut rest = order.as_slice();
     while !rest.is_empty() {
         let mut bytes = 0;

@@ -23,6 +23,7 @@ use crate::{
         rights::{Action, CONTROL, CORE, Rights, Verb},
         store::Store,
     },
+    resources::apply::report::Report,
     resources::lock,
     resources::user_names,
 };
@@ -46,6 +47,7 @@ pub async fn rollback(
     inner: &Arc<Inner>,
     actor: &Actor,
     mut request: RollbackRequest,
+    mut report: Report,
 ) -> Result<RollbackResponse, Rejection> {
     if request.kind == Kind::User.name() {
         request.name = user_names::resolve(inner, actor, &request.name, "name").await?;
@@ -61,7 +63,8 @@ pub async fn rollback(
         Ok((undos, readable))
     });
     let (undos, readable) = preparing.await?;
-    let build = |plan: &mut Plan| {
+    let mut build = |plan: &mut Plan| {
+        report.begin(plan);
         check_unchanged(plan.state(), &undos, None)?;
         plan.revision.rollback_of.clone_from(&request.id);
         undos.iter().try_for_each(|undo| undo.enter(plan, actor))
@@ -76,7 +79,7 @@ pub async fn rollback(
     };
     let revision = describe(&proposal).and_then(|made| readable.apply(Revision { id, ..made }));
     let warnings = undos.iter().filter_map(Undo::warning).chain(proposal.warnings()).collect();
-    Ok(RollbackResponse { revision, index, warnings })
+    Ok(RollbackResponse { revision, index, warnings, access: report.finish(proposal).await })
 }
 
 /// The changes that are to be undone.

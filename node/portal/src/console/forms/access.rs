@@ -22,17 +22,23 @@ pub enum Audience {
     Listed(Value),
     /// The callers of the Service. A new one gets this `allow`.
     Inherited(Value),
-    /// A new Service gets this `allow` beside the rule for all.
-    Everyone(Value),
+    /// All callers, by a rule. A new Service gets no `allow`, which would bound that rule.
+    Everyone,
 }
 
 impl Audience {
     /// Writes it into the `spec` of a new Service.
     pub fn admit_to_service(&self, spec: &mut Value) {
-        let (Self::Listed(allow) | Self::Inherited(allow) | Self::Everyone(allow)) = self;
-        spec["allow"] = allow.clone();
-        if matches!(self, Self::Everyone(_)) {
-            spec["authorization"] = everyone(&json!({ "matchAny": true }));
+        if let Self::Listed(allow) | Self::Inherited(allow) = self {
+            spec["allow"] = allow.clone();
+            return;
+        }
+
+        spec["authorization"] = everyone(&json!({ "matchAny": true }));
+        // With such a block, only an `allow` implies these two.
+        if let Some(block) = ["llm", "mcp"].into_iter().find(|block| spec["config"][block].is_object()) {
+            spec["mode"] = json!(block.to_uppercase());
+            spec["isPublic"] = json!(true);
         }
     }
 
@@ -124,7 +130,7 @@ pub(crate) async fn add_audience(form: &mut Form<'_>, place: &Place, can_inherit
         ("team", team) => Audience::Listed(json!({ "teams": [team], "users": me })),
         ("group", group) => Audience::Listed(json!({ "groups": [group], "users": me })),
         ("me", _) => Audience::Listed(json!({ "users": me })),
-        (EVERYONE, _) => Audience::Everyone(json!({ "users": me })),
+        (EVERYONE, _) => Audience::Everyone,
         _ => Audience::Listed(json!({})),
     }
 }

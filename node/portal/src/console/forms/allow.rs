@@ -10,7 +10,7 @@ use octelium_api::{
         },
         service::{
             Spec,
-            spec::{Allow, config::Type},
+            spec::{Allow, Mode, config::Type},
         },
     },
     llm::providers,
@@ -42,7 +42,11 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     let mut wanted = Service::try_from(portable::object(&stored)).unwrap_or_default();
     let (name, part, spec) = (stored.name(), console.parameter("part"), wanted.spec.get_or_insert_default());
     let short = words::service(name);
+    let is_bounded = spec.allow.is_some() && console.logins.edition().allow_bounds_policies();
     let lead = match part.is_empty() {
+        true if is_bounded => format!(
+            "Only these may use `{short}`, except for parts that have their own list. Teams' shares and keys' grants apply too."
+        ),
         true => format!(
             "These may use `{short}`, except for parts that have their own list. Policies and teams' shares apply too."
         ),
@@ -57,7 +61,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         if spec.allow.is_some() || allow != Allow::default() {
             spec.allow = Some(allow);
         }
-        add_rules(&mut form, spec);
+        add_rules(&mut form, spec, is_bounded);
     } else {
         let current = parts(spec).into_iter().find(|(label, _)| *label == part).map(|(_, allow)| allow.clone());
         let current = current.ok_or_else(|| Failure::new(Code::NotFound, format!("`{short}` has no such part")))?;
@@ -72,7 +76,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     if spec.is_anonymous {
         console.warn(format!("`{short}` has `isAnonymous`, so it also serves callers who haven't logged in"));
     }
-    if !stored.attached_policies().is_empty() && part.is_empty() {
+    if !stored.attached_policies().is_empty() && part.is_empty() && !is_bounded {
         console.note("", &format!("its Policies may admit others: `{}`", stored.attached_policies().join("`, `")));
     }
     form.update(&stored, wanted.into(), &version, PATHS);
@@ -100,7 +104,8 @@ async fn add_lists(form: &mut Form<'_>, current: &Allow) -> Allow {
 }
 
 /// Lets the visitor admit everyone, and remove inline rules that only admit. Removing any other could widen access.
-fn add_rules(form: &mut Form<'_>, spec: &mut Spec) {
+/// `is_bounded`: whether the stored `allow` keeps such rules from admitting anybody.
+fn add_rules(form: &mut Form<'_>, spec: &mut Spec, is_bounded: bool) {
     let condition = Some(Condition { r#type: Some(condition::Type::MatchAny(true)) });
     let rule = Rule { name: EVERYONE.to_owned(), effect: Effect::Allow.into(), condition, ..Rule::default() };
     let everyone =
@@ -110,21 +115,28 @@ fn add_rules(form: &mut Form<'_>, spec: &mut Spec) {
     let policies = &mut after.inline_policies;
 
     let field = Field::new(Control::Checkboxes, EVERYONE, "All others").choices([("yes", EVERYONE_LABEL)]);
-    let is_open = !form.add_boxes(field.value(if policies.contains(&everyone) { "yes" } else { "" })).is_empty();
+    let was_open = policies.contains(&everyone) && !is_bounded;
+    let is_open = !form.add_boxes(field.value(if was_open { "yes" } else { "" })).is_empty();
+    if is_open && form.console.logins.edition().allow_bounds_policies() {
+        remove_allow(form, spec);
+    }
+
     let id = |rule: &Rule| derive("rule", &rule.encode_to_vec());
     let label = |rule: &Rule| {
         let condition = text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), 200);
         if rule.name.is_empty() { condition } else { format!("{}: {condition}", rule.name) }
     };
     let rules = policies.iter().filter(|it| **it != everyone).flat_map(|it| &it.spec).flat_map(|spec| &spec.rules);
-    let admitting = rules.filter(|rule| rule.effect() == Effect::Allow && rule.approval.is_none() && !rule.is_shadow);
-    let field = Field::new(Control::Checkboxes, "remove", "Remove rules that also admit callers");
+    let restricts = |rule: &Rule| rule.approval.is_some() || !rule.mark.is_empty();
+    let admitting = rules.filter(|rule| rule.effect() == Effect::Allow && !restricts(rule) && !rule.is_shadow);
+    let title = if is_bounded { "Remove rules that allow" } else { "Remove rules that also admit callers" };
+    let field = Field::new(Control::Checkboxes, "remove", title);
     let field = field.choices(admitting.take(OFFERED_MAX).map(|rule| (id(rule), label(rule))));
     let removed = if field.choices.is_empty() { Vec::new() } else { form.add_boxes(field) };
     policies.retain_mut(|policy| {
         let Some(spec) = policy.spec.as_mut().filter(|spec| !spec.rules.is_empty()) else { return true };
         spec.rules.retain(|rule| !removed.contains(&id(rule)));
-        !spec.rules.is_empty()
+        !spec.rules.is_empty() || !spec.require.is_empty()
     });
     match is_open {
         true => access::extend(policies, vec![everyone]),
@@ -132,6 +144,26 @@ fn add_rules(form: &mut Form<'_>, spec: &mut Spec) {
     }
     if after != before {
         spec.authorization = (after.encoded_len() > 0).then_some(after);
+    }
+}
+
+/// Removes the Service's own `allow`, and spells out what that has implied.
+fn remove_allow(form: &mut Form<'_>, spec: &mut Spec) {
+    let mode = long_form::mode(spec);
+    let was_short = long_form::is_short(spec);
+    if spec.allow.take().is_some_and(|allow| allow != Allow::default()) {
+        form.refuse(EVERYONE, "a Service with a list admits nobody else, so empty the lists above or untick this");
+    }
+    if was_short {
+        keep_mode_and_url(spec, mode);
+    }
+}
+
+/// For a Service that only its last `allow` has made short.
+fn keep_mode_and_url(spec: &mut Spec, mode: Mode) {
+    if !long_form::is_short(spec) {
+        spec.set_mode(mode);
+        spec.is_public = true;
     }
 }
 
@@ -170,10 +202,10 @@ fn links(service: &str, spec: &mut Spec, chosen: &str) -> Vec<Link> {
 }
 
 fn set(spec: &mut Spec, part: &str, after: Option<&Allow>) {
+    let mode = long_form::mode(spec);
     let was_short = long_form::is_short(spec);
     parts(spec).into_iter().filter(|(label, _)| label == part).for_each(|(_, allow)| *allow = after.cloned());
-    // Its last `allow` is what gives such a Service its mode and its URL.
-    if was_short && !long_form::is_short(spec) {
-        spec.allow = Some(Allow::default());
+    if was_short {
+        keep_mode_and_url(spec, mode);
     }
 }

@@ -32,6 +32,7 @@ const PATHS: Paths = &[
     ("spec.every", "every"),
     ("spec.warnAt", "warn-at"),
     ("spec.services", "services"),
+    ("spec.models", "models"),
     ("spec.for", "subject"),
     ("metadata", "name"),
 ];
@@ -192,6 +193,13 @@ fn add_amounts(form: &mut Form<'_>, spec: &mut Spec) {
     let field = Field::text("services", "Only for these Services").value(&spec.services.join(", "));
     let field = field.hint("Names with commas between them. By default, calls to all Services count.");
     spec.services = access::list(&form.add(if spec.services.is_empty() { field.rare() } else { field }));
+    let field = Field::text("models", "Only for these models").value(&spec.models.join(", "));
+    let field = field.hint("Such as `smart, gpt-*`. A model counts under each of its names.");
+    let typed = form.add(if spec.models.is_empty() { field.rare() } else { field });
+    // A stored name may have a comma or a space.
+    if typed != spec.models.join(", ") {
+        spec.models = access::list(&typed);
+    }
     if spec.total.is_empty() && spec.per_user.is_empty() && spec.per_end_user.is_empty() {
         form.refuse("total", "fill this in");
     }

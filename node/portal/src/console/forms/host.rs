@@ -81,7 +81,12 @@ impl<'s> Host<'s> {
             return form.create(Kind::Service, &json!({ "metadata": { "name": self.name }, "spec": spec }), paths);
         };
         spec["mode"] = json!(service.spec.as_ref().map(|spec| long_form::mode(spec).as_str_name()));
-        if matches!(self.audience, Audience::Everyone(_)) {
+        if matches!(self.audience, Audience::Everyone) {
+            let has_allow = service.spec.as_ref().is_some_and(|spec| spec.allow.is_some());
+            if has_allow && form.console.logins.edition().allow_bounds_policies() {
+                let message = "this Service admits only listed callers; choose a Group or a new Service, or first open all of it under “Who may use it” on its page";
+                form.refuse("access", message);
+            }
             spec["authorization"] = access::everyone(is_part);
         }
         if let Some(addition) =

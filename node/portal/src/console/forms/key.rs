@@ -1,9 +1,12 @@
 //! Creates and rotates API keys.
 
+pub mod scope;
+
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, compose,
     core::{Credential, credential::spec::Type},
-    portable,
+    manifest, portable,
+    scope::Lists,
 };
 use serde_json::json;
 use tonic::Code;
@@ -30,8 +33,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let known = console.user_name(console.parameter("user")).await?;
     let place = Place::of(console, Kind::Credential, &known).await?;
     let (users, groups) = tokio::join!(console.first(Kind::User, SUGGESTIONS_MAX), access::groups(console, &place));
-    let lead =
-        "A key lets a program call Services and models. It can do at most what the person or program behind it may.";
+    let lead = "A key lets a program call Services and models. A new program is granted the Services that you choose. For somebody who exists, the choice only narrows what they may do.";
     let mut form = Form::new(console, "Create a key", "Create the key", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name of the key", "nightly-report")));
     let field = Field::text("user", "Whose key it is").value(&known);
@@ -42,6 +44,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let user = form.user_name("user", user).await;
     let chosen =
         if known.is_empty() { access::add_groups(&mut form, &groups, "Groups of a new program") } else { Vec::new() };
+    let mut limits = scope::add_lists(&mut form, &place.team, Lists::default()).await;
     let days = form.add(Field::select("days", "Expires", LIVES).value("90"));
     let total = form.add_dollars(
         Field::text("total", "Budget in US dollars").hint("What the key may spend on models in each period."),
@@ -64,23 +67,38 @@ pub(crate) async fn create(console: &Console) -> Outcome {
             )
         }
     };
-    let roles = [("", "Whatever its holder may"), ("none", "Nothing")];
-    let field = Field::select("roles", "What it may administer", roles);
-    let without_roles = !form.add(field.hint("A key that only calls Services and models needs nothing.")).is_empty();
+    limits.may_administer = scope::add_roles(&mut form, false);
+    let has_lists = !Lists::from(&limits).is_empty();
 
+    let mut grants = Vec::new();
     if user.is_empty() {
-        let program = json!({ "metadata": { "name": name }, "spec": { "type": "WORKLOAD", "groups": chosen } });
+        if has_lists && limits.services.is_empty() {
+            form.refuse("services", "choose the Services that have these models or tools");
+        }
+        grants = compose::key::grants_for(&limits.services, &scope::services(&form, &limits.services).await);
+        let metadata = json!({ "name": name, "annotations": { (compose::KEY_USER): "true" } });
+        let program = json!({ "metadata": metadata, "spec": { "type": "WORKLOAD", "groups": chosen } });
         form.create(Kind::User, &program, &[("spec.groups", "groups"), ("", "name")]);
     } else if !chosen.is_empty() {
         form.refuse("groups", "somebody who exists keeps their Groups, so choose none");
     }
     let (user, end) = (if user.is_empty() { name.clone() } else { user }, form.in_days(&days));
-    let spec = json!({
+    let mut spec = json!({
         "type": "API_KEY", "user": user, "payer": payer, "expiresAt": end.to_string(),
-        "team": team, "withoutRoles": without_roles,
+        "team": team, "grants": grants,
     });
+    if has_lists || console.logins.edition().keys_administer_by_scope() {
+        spec["scope"] = manifest::message_to_json(&limits);
+    } else {
+        // Nodes that don't know scopes take this too.
+        spec["withoutRoles"] = json!(!limits.may_administer);
+    }
     let paths = &[
         ("spec.user", "user"),
+        ("scope.models", "models"),
+        ("scope.tools", "tools"),
+        ("scope.services", "services"),
+        ("spec.grants", "services"),
         ("spec.payer", "payer"),
         ("spec.team", "only-team"),
         ("expiresAt", "days"),
@@ -99,10 +117,11 @@ pub(crate) async fn create(console: &Console) -> Outcome {
         Step::Show(page) => return Ok(page),
         Step::Applied(applied) => applied,
     };
-    let (_, token) = token::first(console, &applied).await?;
+    let (key, token) = token::first(console, &applied).await?;
     let sentence = format!(
-        "the key `{name}` acts as `{user}`, and expires {}",
-        words::when(Some(end.seconds), console.now_unix())
+        "the key `{name}` acts as `{user}`, and expires {}. {}",
+        words::when(Some(end.seconds), console.now_unix()),
+        scope::describe(console, &Credential::try_from(key).unwrap_or_default())
     );
     Ok(shown(&name, token).show(&form, "New key", &sentence))
 }

@@ -179,11 +179,13 @@ fn other_models(stored: Option<&Object>, prefix: &str) -> Vec<String> {
 /// The condition for calls to `names`, without those that a longer match among `others` takes.
 fn is_among(names: &[String], others: &[String]) -> Value {
     let is_model = |model: &String| match model.strip_suffix('*') {
-        Some(start) => json!({ "match": format!("ctx.request.llm.model.startsWith({})", json!(start)) }),
-        None => json!({ "match": format!("ctx.request.llm.model == {}", json!(model)) }),
+        Some(start) => format!("ctx.request.llm.model.startsWith({})", json!(start)),
+        None => format!("ctx.request.llm.model == {}", json!(model)),
     };
-    let any = json!({ "any": { "of": Vec::from_iter(names.iter().map(is_model)) } });
+    let any = json!({ "any": { "of": Vec::from_iter(names.iter().map(|name| json!({ "match": is_model(name) }))) } });
+    // Unlike `none`, this doesn't hold for a request without a model.
+    let is_other = |model| json!({ "match": format!("!({})", is_model(model)) });
     let taken: Vec<_> =
-        others.iter().filter(|other| names.iter().any(|name| catalog::matches(name, other))).map(is_model).collect();
-    if taken.is_empty() { any } else { json!({ "all": { "of": [any, { "none": { "of": taken } }] } }) }
+        others.iter().filter(|other| names.iter().any(|name| catalog::matches(name, other))).map(is_other).collect();
+    if taken.is_empty() { any } else { json!({ "all": { "of": [any, { "all": { "of": taken } }] } }) }
 }

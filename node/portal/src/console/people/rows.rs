@@ -3,7 +3,9 @@
 use octelium_actors::login::last_used_unix;
 use octelium_api::{
     Object,
+    compose::key::access,
     core::{Credential, Session, User, credential, session, user},
+    edition::Edition,
     login,
     meta::Metadata,
 };
@@ -121,8 +123,9 @@ impl Row {
         }
     }
 
-    pub fn key(key: Credential, now: i64) -> Self {
+    pub fn key(key: Credential, edition: Edition, now: i64) -> Self {
         use credential::spec::Type;
+        let access = access(&key, edition).map(|access| words::key_access(&access));
         let (metadata, spec) = (key.metadata.unwrap_or_default(), key.spec.unwrap_or_default());
         let status = key.status.unwrap_or_default();
         let expires = [spec.expires_at, status.token_expires_at].into_iter().flatten().map(|at| at.seconds).min();
@@ -146,7 +149,7 @@ impl Row {
                 () if expires.is_some_and(|at| at <= now) => EXPIRED,
                 () => ACTIVE,
             },
-            about: spec.user,
+            about: access.map(|access| format!("{} · {}", spec.user, cut(&access, 200))).unwrap_or(spec.user),
             is_locked: status.is_locked,
             fixed: fixed(&metadata),
             name: metadata.name,

@@ -1,6 +1,11 @@
 //! The page of a key, or of another Credential.
 
-use octelium_api::{Kind, Object, core::credential::spec::Type, name};
+use octelium_api::{
+    Kind, Object,
+    compose::key::{access, scope_in_words},
+    core::credential::spec::Type,
+    name,
+};
 
 use super::{Link, new_name};
 use crate::console::{Console, Outcome, api, people::rows::Row, text::cut};
@@ -9,22 +14,28 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     let (name, key, mut profile) = super::open(console, Kind::Credential, "key").await?;
     if let Some(Object::Credential(key)) = key {
         let (spec, metadata) = (key.spec.clone().unwrap_or_default(), key.metadata.clone().unwrap_or_default());
-        let Row { cells: [kind, used, expires], state, .. } = Row::key(key, console.now_unix());
+        let edition = console.logins.edition();
+        let access = access(&key, edition);
+        let Row { cells: [kind, used, expires], state, .. } = Row::key(key, edition, console.now_unix());
         profile.state = Some(state);
         profile.fact("Type", [Link::plain(&kind)]);
         profile.fact("Description", [Link::plain(&cut(&metadata.description, 2000))]);
         profile.fact("Owner", [Link::named("/console/person", &spec.user)]);
         profile.fact("Team", name::suffix(&name).map(|team| Link::named("/console/team", team)));
+        if let Some(access) = access {
+            profile.fact("Scope", [Link::plain(&scope_in_words(&access))]);
+            profile.fact("Granted", access.grants.iter().map(|service| Link::named("/console/services", service)));
+        }
         profile.fact("Payer", [Link::plain(&spec.payer)]);
         profile.fact("Used", [Link::plain(&used)]);
         profile.fact("Expires", [Link::plain(&expires)]);
-        // Records name the User, and not the key.
-        profile.link(console, "Recent calls of its owner", "/console/traffic", &[("user", &spec.user)]);
+        profile.link(console, "Recent calls", "/console/traffic", &[("key", &name)]);
         profile.link(console, "Changes", "/console/changes", &[("kind", "Credential"), ("name", &name)]);
 
         let (new, update) = (new_name(&name), ("update", Kind::Credential, name.as_str()));
         let mut buttons = Vec::new();
         if spec.r#type() == Type::ApiKey {
+            buttons.push((update, Link::new("Change the scope", "/console/key-scope", &[("name", &name)])));
             buttons.push((update, Link::new("Rotate", "/console/rotate-key", &[("name", &name)])));
         }
         let budget = Link::new("Set a budget", "/console/budget", &[("key", &name)]);

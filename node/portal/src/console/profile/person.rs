@@ -70,7 +70,7 @@ async fn belongings(console: &Console, name: &str) -> Vec<List> {
     let (keys, sessions) =
         tokio::join!(console.read(api::LIST_CREDENTIAL, keys), console.read(api::LIST_SESSION, sessions));
     let keys = keys.map(|list| {
-        let rows = list.items.into_iter().map(|key| Row::key(key, now));
+        let rows = list.items.into_iter().map(|key| Row::key(key, console.logins.edition(), now));
         List::of_rows(("Keys", "keys", name), rows, list.list_response_meta)
     });
     let sessions = sessions.map(|list| {

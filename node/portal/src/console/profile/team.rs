@@ -231,7 +231,7 @@ async fn belongings(console: &Console, name: &str, is_locked: bool) -> Vec<List>
         List::of_rows(("People and programs", "users", &search), rows, list.list_response_meta)
     });
     let keys = keys.map(|list| {
-        let rows = list.items.into_iter().map(|key| in_team(Row::key(key, now)));
+        let rows = list.items.into_iter().map(|key| in_team(Row::key(key, console.logins.edition(), now)));
         List::of_rows(("Keys", "keys", &search), rows, list.list_response_meta)
     });
     let services = services.map(|list| {

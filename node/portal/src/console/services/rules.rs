@@ -1,18 +1,19 @@
-//! The rules that a Service and its Namespace bring to each request.
+//! The rules and requirements that a Service and its Namespace bring to each request.
 
 use std::collections::BTreeSet;
 
 use octelium_api::{
+    allow,
     core::{
-        Condition, InlinePolicy, condition,
+        Condition, InlinePolicy, Requirement, condition,
         policy::{self, spec::rule::Effect},
         service,
     },
     long_form,
     meta::GetOptions,
-    name,
+    name, require,
 };
-use octelium_control::why::approvers;
+use octelium_control::why::{allow_in_words, approvers};
 
 use crate::console::{
     Console, api,
@@ -21,12 +22,18 @@ use crate::console::{
 
 /// Each is a call.
 const POLICIES_MAX: usize = 20;
+const REQUIREMENTS_MAX: usize = 100;
+const WHEN_BYTES_MAX: usize = 300;
 const RULES_BYTES_MAX: usize = 40 << 10;
 const CONDITION_BYTES_MAX: usize = 1500;
 
 #[derive(Default)]
 pub struct Rules {
     pub rows: Vec<Rule>,
+    /// Each in words, with where it is written.
+    pub requirements: Vec<(Prose, String)>,
+    /// Whether its `allow` bounds all Policies.
+    pub is_bounded: bool,
     /// The Policies that the visitor may not read, or that are beyond the limit.
     pub unread: Vec<String>,
     pub is_cut: bool,
@@ -51,8 +58,16 @@ impl Rules {
         let namespace = console.read(api::GET_NAMESPACE, get(home)).await.and_then(|it| it.spec).unwrap_or_default();
         let (outer, team) = (namespace.authorization.unwrap_or_default(), namespace.team.map(|_| home));
         let own = long_form::expanded(spec).authorization.clone().unwrap_or_default();
-        let mut rules = Self::default();
+        let is_bounded = spec.allow.is_some() && console.logins.edition().allow_bounds_policies();
+        let mut rules = Self { is_bounded, ..Self::default() };
+        for field in require::fields(spec) {
+            rules.add_requirements(&format!("{}.require", field.owner), field.under, field.requirements);
+        }
         rules.add_inline("Inline", &own.inline_policies);
+        for rule in rules.rows.iter_mut().filter(|rule| allow::is_field(&rule.name)) {
+            let words = allow_in_words(spec, &rule.name, rule.is_deny);
+            rule.condition = text::cut(words.as_ref().unwrap_or(&rule.condition), CONDITION_BYTES_MAX);
+        }
         rules.add_inline("Inline in the Namespace", &outer.inline_policies);
         for (index, name) in with_parents(&[own.policies, outer.policies].concat(), team).into_iter().enumerate() {
             let policy = if index < POLICIES_MAX { console.read(api::GET_POLICY, get(&name)).await } else { None };
@@ -66,18 +81,28 @@ impl Rules {
         let (mut room, count) = (Room(RULES_BYTES_MAX), rules.rows.len());
         let markup_bytes = |rule: &Rule| if rule.approval.is_some() { 550 } else { 300 };
         rules.rows.retain(|rule| room.takes(markup_bytes(rule), &[&rule.name, &rule.source, &rule.condition]));
-        rules.is_cut = rules.rows.len() < count;
+        rules.is_cut |= rules.rows.len() < count;
         rules.unread.truncate(POLICIES_MAX);
         rules
     }
 
     fn add_inline(&mut self, source: &str, policies: &[InlinePolicy]) {
-        policies.iter().for_each(|policy| self.add(source, policy.spec.as_ref()));
+        for policy in policies.iter().filter(|policy| !require::is_field(&policy.name)) {
+            self.add(source, policy.spec.as_ref());
+        }
+    }
+
+    fn add_requirements(&mut self, source: &str, under: Option<&str>, all: &[Requirement]) {
+        let room = REQUIREMENTS_MAX - self.requirements.len();
+        self.is_cut |= all.len() > room;
+        let shown = all.iter().take(room).map(|it| (text::prose(&requirement(it, under)), source.to_owned()));
+        self.requirements.extend(shown);
     }
 
     fn add(&mut self, source: &str, spec: Option<&policy::Spec>) {
         let Some(spec) = spec.filter(|spec| !spec.is_disabled) else { return };
         let limited = if spec.enforcement_rules.is_empty() { "" } else { ", where it is enforced" };
+        self.add_requirements(&format!("{source}{limited}"), None, &spec.require);
         self.rows.extend(spec.rules.iter().map(|rule| Rule {
             is_deny: rule.effect() == Effect::Deny,
             is_shadow: rule.is_shadow,
@@ -97,6 +122,29 @@ fn with_parents(names: &[String], team: Option<&str>) -> Vec<String> {
         std::iter::successors(Some(name.as_str()), move |name| name::parent_policy(name).filter(|it| Some(*it) != team))
     });
     all.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+}
+
+/// A requirement as a sentence, with names in backticks. `under` is the path of its route.
+pub fn requirement(
+    Requirement { when, marked, mark, approval, read_only }: &Requirement,
+    under: Option<&str>,
+) -> String {
+    let effects = [
+        read_only.then(|| "may only read".to_owned()),
+        approval.as_ref().map(|approval| format!("need the approval of {}", approvers(approval))),
+        (!mark.is_empty()).then(|| format!("give their caller the mark `{mark}`")),
+    ];
+    let conditions = [
+        (!marked.is_empty()).then(|| format!("the caller is marked `{}`", marked.join("` and `"))),
+        (!when.is_empty()).then(|| format!("`{}`", text::cut(when.trim(), WHEN_BYTES_MAX))),
+    ];
+    let joined = |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(" and ");
+
+    let requests = under.map_or_else(|| "Requests".to_owned(), |path| format!("Requests under `{path}`"));
+    match joined(&conditions).as_str() {
+        "" => format!("{requests} {}.", joined(&effects)),
+        conditions => format!("{requests} {} if {conditions}.", joined(&effects)),
+    }
 }
 
 pub fn outline(condition: &Condition) -> String {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::header;
 use memchr::memmem;
+use octelium_actors::sessions::SessionEntry;
 use octelium_http::{Body, BodyError, Response, Source};
 use octelium_llm::{
     Endpoint, Framing,
@@ -20,13 +21,14 @@ use octelium_llm::{
 use octelium_plugins::buffer;
 use octelium_translate::conversation::{self, Key, compaction};
 
-use super::{Conversations, SUMMARY_LABEL, Scope, wire::Record};
+use super::{SUMMARY_LABEL, Scope, label, wire::Record};
 use crate::{
+    Proxy,
     exchange::Exchange,
     inbound::body,
     llm::{
         Call, ModelContext,
-        stored::{Home, Owner},
+        stored::{Home, Owner, provenance},
     },
     respond::{Code, Rejection},
     share,
@@ -34,7 +36,8 @@ use crate::{
 
 pub(in crate::llm) struct Recorder {
     call: Rc<Call>,
-    conversations: Arc<Conversations>,
+    proxy: Rc<Proxy>,
+    session: Option<Arc<SessionEntry>>,
     scope: Scope,
     log_index: u64,
     /// With its history, but before plugins and guards, which the next turn passes again.
@@ -71,7 +74,8 @@ impl Recorder {
         };
         Ok((is_stored || compaction.is_some()).then(|| Self {
             call: call.clone(),
-            conversations: proxy.conversations.clone(),
+            proxy: proxy.clone(),
+            session: exchange.session().cloned(),
             scope: Scope::of(exchange, route),
             log_index: call.history_index.get().unwrap_or_else(|| proxy.conversations.log_index()),
             request,
@@ -139,7 +143,13 @@ impl Recorder {
     }
 
     async fn store(&self, key: Key, json: Bytes) -> Result<(), Rejection> {
-        let (store, scope, request) = (self.conversations.store.clone(), self.scope, self.request.clone());
+        let Ok(provenance) = provenance::of(&self.proxy, self.session.as_ref()).await else {
+            self.call.report.borrow_mut().dropped.push("store".to_owned());
+            return Ok(());
+        };
+        let json = label::add(json, &provenance);
+
+        let (store, scope, request) = (self.proxy.conversations.store.clone(), self.scope, self.request.clone());
         let (is_compacted, log_index) = (self.compaction.is_some(), self.log_index);
         let split = move |body: &[u8]| {
             let items =
@@ -163,7 +173,7 @@ impl Recorder {
             (whole, added)
         };
         let (whole, added) = body::offload(self.sharer, &self.request, split).await?;
-        if !self.conversations.put(scope.owner, whole, added).await {
+        if !self.proxy.conversations.put(scope.owner, whole, added).await {
             // The response is paid for, so the caller gets it anyway.
             self.call.report.borrow_mut().dropped.push("store".to_owned());
         }

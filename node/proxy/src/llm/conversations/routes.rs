@@ -7,11 +7,15 @@ use octelium_plugins::buffer;
 use octelium_translate::conversation::{Id, Key, Page, list_items};
 use serde_json::json;
 
-use super::{Scope, unavailable, why_missing};
+use super::{Scope, label, unavailable, why_missing};
 use crate::{
     exchange::{Exchange, Request},
     inbound::body,
-    llm::{ModelContext, attempts::receive::set_type},
+    llm::{
+        ModelContext,
+        attempts::receive::set_type,
+        stored::{provenance, resumed::Resumed},
+    },
     respond::{Code, Rejection},
 };
 
@@ -26,17 +30,25 @@ pub(in crate::llm) fn key_of(id: &str) -> Option<Key> {
 
 pub(in crate::llm) async fn respond(
     cx: ModelContext<'_>,
-    exchange: &Exchange,
+    exchange: &mut Exchange,
     key: Key,
 ) -> Result<Response, Rejection> {
     let ModelContext { proxy, route, .. } = cx;
     let (request, scope) = (&exchange.request, Scope::of(exchange, route));
     let (hash, is_list) = (scope.key(key), request.escaped_path().ends_with("/input_items"));
     let mut found = proxy.conversations.get(scope.owner, vec![hash], is_list.then_some(hash)).await;
-    let Some(record) = found.records.remove(&hash) else {
+    let lineage = provenance::lineage(proxy, exchange.session());
+    let reached =
+        found.records.remove(&hash).and_then(|record| Some((label::mark_set(&record.json, &lineage)?, record)));
+    let Some((mark_set, record)) = reached else {
         let message = format!("Response with id 'resp{key}' not found. {}", why_missing(proxy));
         return Err(if found.is_partial { unavailable() } else { Rejection::new(Code::NotFound, message) });
     };
+    if request.method == Method::GET {
+        Resumed::of([mark_set]).pass_marks(proxy, exchange).await?;
+    }
+
+    let request = &exchange.request;
     let json = match request.method {
         Method::DELETE => {
             if !proxy.conversations.delete(scope.owner, &record).await {
@@ -45,7 +57,7 @@ pub(in crate::llm) async fn respond(
             json!({ "id": format!("resp{key}"), "object": "response", "deleted": true }).to_string().into()
         }
         Method::GET if is_list => list(request, key, &record.items)?.into(),
-        Method::GET if parameter(request, "stream").is_none_or(|value| value == "false") => record.json,
+        Method::GET if parameter(request, "stream").is_none_or(|value| value == "false") => label::remove(record.json),
         _ => return Err(invalid("only a background response can be cancelled or streamed again")),
     };
     let mut response = Response::new(StatusCode::OK);

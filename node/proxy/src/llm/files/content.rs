@@ -29,7 +29,7 @@ use crate::{
     llm::{
         failed::Failed,
         guards,
-        stored::{self, Home},
+        stored::{self, Home, Owner},
     },
     respond::{Code, Rejection},
 };
@@ -39,6 +39,7 @@ const LINE_BYTES_MAX: usize = 64 << 20;
 /// How the lines of one download change.
 struct Download {
     files: Rc<Files>,
+    owner: Owner,
     home: Home,
     notes: Notes,
     has_results: bool,
@@ -48,15 +49,17 @@ struct Download {
 
 impl Files {
     pub(super) async fn content(self: &Rc<Self>, object: &Object) -> Result<Response, Failed> {
+        Box::pin(self.inherit_marks(object)).await?;
         let action = if object.kind == RecordKind::File { "/content" } else { "/results" };
         let mut response = self.send_about(object, Method::GET, action).await?;
         // A browser must not show a file as a page of the Service.
         response.headers.append(&header::CONTENT_DISPOSITION, &HeaderValue::from_static("attachment"));
         let Some(notes) = Notes::of(&object.record) else { return Ok(response) };
-        let mut exchange = Exchange::child(self.exchange.request.copy(), self.exchange.caller.clone());
+        let mut exchange = Exchange::child(self.exchange.request.copy(), self.caller());
         let guards = Guards::select(self.of_route(), &mut exchange, &self.guards_of(&notes))?;
         let download = Download {
             files: self.clone(),
+            owner: self.owner.reading(object.stamp.clone()),
             home: stored::home(&object.target.config.name),
             has_results: object.has_results(),
             guards: guards.zip(Recognized::of("POST", &notes.path, self.call.protocol)),
@@ -102,7 +105,7 @@ impl Download {
     }
 
     async fn line(&self, line: Bytes) -> Result<Vec<u8>, Rejection> {
-        let (owner, home) = (self.files.owner.clone(), self.home);
+        let (owner, home) = (self.owner.clone(), self.home);
         let (has_results, has_ids, is_inherited) = (self.has_results, self.notes.has_ids, self.notes.is_inherited);
         let seal = move |line: &[u8]| {
             json::check(line).map_err(|error| malformed(&format!("a line has {error}")))?;

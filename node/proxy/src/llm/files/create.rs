@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{Files, input::Input, invalid, is_azure, json_response, lines::Lines, notes::Notes, provider::Sender};
 use crate::{
     exchange::Exchange,
-    llm::{failed::Failed, settlement},
+    llm::{failed::Failed, settlement, stored::provenance},
     respond::{Code, Rejection},
 };
 
@@ -52,6 +52,7 @@ impl Files {
         if endpoint != notes.path && !is_ignored {
             return Err(invalid(format!("`endpoint` must be the `url` of the file's lines, {}", notes.path)).into());
         }
+        Box::pin(self.inherit_marks(&file)).await?;
         let mut content = Input::of_provider(self.send_about(&file, Method::GET, "/content").await?.body);
         let mut lines = Lines::new(self, Some((&notes, &file.target)));
         lines.begin(&mut content).await?;
@@ -77,8 +78,9 @@ impl Files {
         let created = timeout(settlement::CREATION_TIMEOUT, sender.finish(last, file_id)).await;
         match created.map_err(|_| Rejection::new(Code::UpstreamTimeout, "the batch wasn't created in time"))? {
             Ok(json) => {
+                let stamp = provenance::stamp(&reservation.provenance);
                 reservation.started(&json).await;
-                Ok(json_response(self.sealed(target, &json)))
+                Ok(json_response(self.sealed(target, &stamp, &json)))
             }
             Err(failed) => {
                 // After any other failure the batch may exist, and the leader looks for it.

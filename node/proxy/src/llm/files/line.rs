@@ -111,7 +111,7 @@ impl Checker<'_> {
             protocol: Protocol::Llm(call.clone()),
             ..request
         };
-        Exchange::child(request, self.files.exchange.caller.clone())
+        Exchange::child(request, self.files.caller())
     }
 
     /// Runs the stages. The batch's record gets the first denial, and what guards have done.

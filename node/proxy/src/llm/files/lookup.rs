@@ -104,7 +104,7 @@ impl Lookup<'_> {
 
     async fn read_page(&mut self, wanted: &[usize], cursor: Option<usize>) -> Result<(), Failed> {
         let (files, objects) = (self.files, self.objects);
-        let Object { kind, target, record } = &objects[cursor.unwrap_or(wanted[0])];
+        let Object { kind, target, record, .. } = &objects[cursor.unwrap_or(wanted[0])];
         let path = format!("/{}?{}", files.collection(*kind), self.query(*kind, wanted, cursor));
         let page = match files.send(target, files.request(target, Method::GET, &path), &record.id).await {
             Ok(response) => response.body.collect(LIST_BYTES_MAX).await.unwrap_or_default(),

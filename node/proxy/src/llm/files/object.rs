@@ -12,6 +12,7 @@ use octelium_llm::{
     edit::{self, Change},
     json::{self, Json},
 };
+use octelium_tokens::owned::Stamp;
 use percent_encoding::utf8_percent_encode;
 
 use super::{Files, json_response};
@@ -19,7 +20,7 @@ use crate::{
     llm::{
         failed::{ERROR_BYTES_MAX, Failed},
         settlement,
-        stored::{self, not_found, routes::ESCAPED},
+        stored::{self, Owner, not_found, provenance, routes::ESCAPED},
     },
     respond::Rejection,
 };
@@ -31,6 +32,8 @@ pub(super) struct Object {
     pub kind: RecordKind,
     pub target: Arc<Target>,
     pub record: Record,
+    /// That of its IDs.
+    pub stamp: Stamp,
 }
 
 impl Object {
@@ -54,14 +57,25 @@ impl Files {
         // What Claude's tools have written has no record.
         let may_lack_record =
             self.is_anthropic() && kind == RecordKind::File && self.exchange.request.method == Method::GET;
-        let record = record.or_else(|| may_lack_record.then(|| Record { id: opened.raw, ..Record::default() }));
-        record.and_then(|record| self.object(kind, opened.home, record)).ok_or_else(|| not_found(id))
+        let object = match record {
+            Some(record) if self.reaches(&record) => self.object(kind, opened.home, record),
+            None if may_lack_record => {
+                let record = Record { id: opened.raw, ..Record::default() };
+                self.object(kind, opened.home, record).map(|object| Object { stamp: opened.stamp, ..object })
+            }
+            _ => None,
+        };
+        object.ok_or_else(|| not_found(id))
+    }
+
+    pub(super) fn reaches(&self, record: &Record) -> bool {
+        record.provenance.lineage.starts_with(&self.lineage)
     }
 
     /// `None` if its provider is gone, or has the other protocol.
     pub(super) fn object(&self, kind: RecordKind, home: stored::Home, record: Record) -> Option<Object> {
         let target = stored::target_at(&self.route, &self.models, home).filter(|target| self.has_routes(target))?;
-        Some(Object { kind, target: target.clone(), record })
+        Some(Object { kind, target: target.clone(), stamp: provenance::stamp(&record.provenance), record })
     }
 
     pub(super) fn collection(&self, kind: RecordKind) -> &'static str {
@@ -74,7 +88,7 @@ impl Files {
 
     pub(super) fn request_about(
         &self,
-        Object { kind, target, record }: &Object,
+        Object { kind, target, record, .. }: &Object,
         method: Method,
         action: &str,
     ) -> Request {
@@ -96,7 +110,7 @@ impl Files {
         if object.kind == RecordKind::Batch {
             settlement::observe(&self.proxy, self.user(), json).await;
         }
-        self.sealed(&object.target, json)
+        self.sealed(&object.target, &object.stamp, json)
     }
 
     pub(super) async fn retrieve(&self, object: &Object) -> Result<Vec<u8>, Failed> {
@@ -116,34 +130,37 @@ impl Files {
         let mut response = result?;
         let json = std::mem::take(&mut response.body).collect(ERROR_BYTES_MAX).await.unwrap_or_default();
         if json::check(&json).is_ok() {
-            response.body = Body::full(self.sealed(&object.target, &json));
+            response.body = Body::full(self.sealed(&object.target, &object.stamp, &json));
         }
         Ok(response)
     }
 
-    pub(super) fn seal(&self, target: &Target, raw_id: &str) -> String {
-        self.owner.seal(stored::home(&target.config.name), raw_id)
+    /// A file's ID has its own stamp wherever it appears. Other IDs get that of `owner`.
+    pub(super) fn seal(&self, target: &Target, owner: &Owner, raw_id: &str) -> String {
+        let records = &self.proxy.records;
+        let file = records.open::<Record>(&records.replica.state(), &RecordKind::File.key(self.user(), raw_id));
+        let of_file = file.map(|file| owner.reading(provenance::stamp(&file.provenance)));
+        of_file.as_ref().unwrap_or(owner).seal(stored::home(&target.config.name), raw_id)
     }
 
     /// A provider's object without its raw IDs.
-    pub(super) fn sealed(&self, target: &Target, json: &[u8]) -> Vec<u8> {
+    pub(super) fn sealed(&self, target: &Target, stamp: &Stamp, json: &[u8]) -> Vec<u8> {
+        let owner = self.owner.reading(stamp.clone());
+        let seal = |raw: &str| self.seal(target, &owner, raw);
         let (object, mut changes) = (Json::new(json), edit::Changes::new());
         let text = |name| object.get(name).text().filter(|text| !text.is_empty());
         let mut replace =
             |name, new: Option<String>| changes.extend(new.map(|new| (name, Change::Replace(json::string(&new)))));
-        IDS.into_iter().for_each(|name| replace(name, text(name).map(|raw| self.seal(target, &raw))));
+        IDS.into_iter().for_each(|name| replace(name, text(name).map(|raw| seal(&raw))));
         // SDKs follow it with the caller's token.
-        replace(
-            "results_url",
-            text("results_url").and(text("id")).map(|raw| self.results_url(&self.seal(target, &raw))),
-        );
+        replace("results_url", text("results_url").and(text("id")).map(|raw| self.results_url(&seal(&raw))));
         // OpenAI calls results `BATCH_output.jsonl`.
         let name = text("filename")
             .filter(|name| name.starts_with("batch_") && text("purpose").as_deref() == Some(Record::OUTPUT_PURPOSE));
         let halves = name.as_deref().and_then(|name| name.rsplit_once('_'));
-        replace("filename", halves.map(|(raw, end)| format!("{}_{end}", self.seal(target, raw))));
+        replace("filename", halves.map(|(raw, end)| format!("{}_{end}", seal(raw))));
         let ids = IDS.map(text);
-        let known = |word: &str| ids.iter().flatten().any(|raw| raw == word).then(|| self.seal(target, word));
+        let known = |word: &str| ids.iter().flatten().any(|raw| raw == word).then(|| seal(word));
         for name in ["errors", "status_details"] {
             let hidden = stored::hide(object.get(name).raw(), &known);
             changes.push((name, Change::Replace(String::from_utf8_lossy(&hidden).into_owned())));

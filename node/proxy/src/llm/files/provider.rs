@@ -73,7 +73,8 @@ impl Files {
             return Ok(response);
         }
         let error = std::mem::take(&mut response.body).collect(ERROR_BYTES_MAX).await.unwrap_or_default();
-        response.body = Body::full(stored::hide(&error, &|word| (word == raw_id).then(|| self.seal(target, word))));
+        response.body =
+            Body::full(stored::hide(&error, &|word| (word == raw_id).then(|| self.seal(target, &self.owner, word))));
         Err(Failed::of_response(response, &self.call, None, None).await)
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use octelium_actors::{
     router::models::Target,
-    stored::{Record, RecordKind},
+    stored::{Provenance, Record, RecordKind},
 };
 use octelium_http::Response;
 use octelium_llm::{batch, form::Head};
@@ -21,7 +21,11 @@ use super::{
     provider::{Sender, malformed},
 };
 use crate::{
-    llm::{failed::Failed, settlement, stored},
+    llm::{
+        failed::Failed,
+        settlement,
+        stored::{self, provenance},
+    },
     respond::{Code, Rejection},
 };
 
@@ -118,17 +122,28 @@ impl Files {
             return Err(form.wrong_purpose(&start).into());
         }
         form.text.extend_from_slice(b"--\r\n");
+        // Only now, since its lines may have set marks.
+        let provenance = provenance::of(&self.proxy, self.exchange.session()).await?;
+        let stamp = provenance::stamp(&provenance);
         let json = sender.finish(&form.text, "").await?;
-        self.keep(&target, &json, lines.map(|lines| lines.notes.encode_to_vec()).unwrap_or_default()).await?;
-        Ok(json_response(self.sealed(&target, &json)))
+        self.keep(&target, &json, provenance, lines.map(|lines| lines.notes.encode_to_vec()).unwrap_or_default())
+            .await?;
+        Ok(json_response(self.sealed(&target, &stamp, &json)))
     }
 
     /// Records a new file, or else deletes it.
-    async fn keep(&self, target: &Arc<Target>, json: &[u8], notes: Vec<u8>) -> Result<(), Rejection> {
+    async fn keep(
+        &self,
+        target: &Arc<Target>,
+        json: &[u8],
+        provenance: Provenance,
+        notes: Vec<u8>,
+    ) -> Result<(), Rejection> {
         let record = settlement::file_record(settlement::origin(&self.exchange, &self.route, target), json);
-        let record = Record { notes, ..record.ok_or_else(|| malformed("the response describes no file"))? };
+        let record = Record { notes, provenance, ..record.ok_or_else(|| malformed("the response describes no file"))? };
         let Err(error) = self.proxy.records.put(RecordKind::File, &record).await else { return Ok(()) };
-        self.send_about(&Object { kind: RecordKind::File, target: target.clone(), record }, Method::DELETE, "")
+        let stamp = provenance::stamp(&record.provenance);
+        self.send_about(&Object { kind: RecordKind::File, target: target.clone(), record, stamp }, Method::DELETE, "")
             .await
             .ok();
         Err(error.into())

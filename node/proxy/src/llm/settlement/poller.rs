@@ -6,8 +6,8 @@ use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
 use http::{Method, StatusCode};
 use octelium_actors::{
-    sessions::{Standing, table},
-    stored::{Pending, RecordKind},
+    sessions::{Standing, gate, table},
+    stored::{Pending, RecordKind, tables::Tables},
 };
 use octelium_api::Kind;
 use octelium_consensus::{State, Write};
@@ -176,7 +176,20 @@ impl Poller {
 
     fn should_cancel(&self, pending: &Pending) -> bool {
         let is_late = age(&self.proxy, pending) > self.window_seconds(pending) * 3 / 2;
-        is_late || pending.is_unwanted || self.has_owner_left(pending)
+        is_late || pending.is_unwanted || self.has_owner_left(pending) || self.has_task_ended(pending)
+    }
+
+    fn has_task_ended(&self, pending: &Pending) -> bool {
+        let Some(task) = pending.tasks.last() else { return false };
+        let records = &self.proxy.records;
+        if records.replica.state().get(Kind::Session, task).is_none() {
+            return true;
+        }
+
+        // The view may lag, so only the state proves that a task is gone.
+        let entry =
+            u128::from_str_radix(&task.replace('-', ""), 16).ok().and_then(|uid| self.proxy.views.sessions.get(uid));
+        entry.and_then(|entry| gate::ended(&entry, (records.confirmed_unix)())).is_some_and(|end| end.is_expiry())
     }
 
     /// Also if the team that serves it or pays for it is suspended.
@@ -253,6 +266,11 @@ impl Poller {
             let mut writes =
                 record.map_or_else(Vec::new, |record| super::record_charged(&self.proxy, state, record, batch));
             writes.extend([Write::TakeKey { name: pending.key() }, pending.settlement(&used)]);
+            // No access record has this cost, and a task's account ends with the task.
+            let tables = Tables { state, sealing: &records.sealing, owner: &pending.origin.owner };
+            writes.extend(
+                tables.charge(&pending.tasks, used.iter().map(|sums| sums.micro_dollars).fold(0, u64::saturating_add)),
+            );
             writes
         };
         if records.change(plan).await? {

@@ -5,7 +5,7 @@ use std::{mem, rc::Rc, sync::Arc, time::Duration};
 use octelium_actors::{
     budgets::{self, Hold, Refused},
     router::{Route, models::OUTPUT_DEFAULT},
-    stored::{self, Claim, Pending, Record, RecordKind},
+    stored::{self, Claim, Pending, Provenance, Record, RecordKind},
     usage::Names,
 };
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
@@ -35,6 +35,7 @@ use crate::{
         budgets::{amount, may_fit_later, name, without_amounts},
         meter::Account,
         shadow,
+        stored::provenance,
     },
     plugins,
     respond::{Code, Rejection},
@@ -58,6 +59,7 @@ enum Ending {
 pub(in crate::llm) struct Reservation {
     proxy: Rc<Proxy>,
     key: String,
+    pub provenance: Provenance,
     /// What dropping it means; `None` once it has ended.
     ending: Option<Ending>,
     /// Those of `LOCAL` budgets. The leader can't settle them, so they are charged in full.
@@ -76,6 +78,7 @@ pub(in crate::llm) async fn reserve(
     let demands = mem::take(&mut estimate.demands);
     let mut pending =
         Pending { input_file_id: input_file_id.to_owned(), notes, ..describe(proxy, exchange, route, estimate)? };
+    pending.provenance = provenance::of(proxy, exchange.session()).await?;
     let (records, unix_nanos) = (&proxy.records, pending.created_unix_nanos);
     records.check_room(&pending.origin.owner).await?;
     stored::check_bounds(&records.replica.state(), PENDING_BATCHES, &pending.origin.owner)?;
@@ -83,8 +86,13 @@ pub(in crate::llm) async fn reserve(
         // Without a leader, the booking below fails too.
         Box::pin(records.replica.allow_ledger_uids()).await.ok();
     }
-    let mut reservation =
-        Reservation { proxy: proxy.clone(), key: pending.key(), ending: Some(Ending::NotCreated), holds: Vec::new() };
+    let mut reservation = Reservation {
+        proxy: proxy.clone(),
+        key: pending.key(),
+        provenance: pending.provenance.clone(),
+        ending: Some(Ending::NotCreated),
+        holds: Vec::new(),
+    };
     let mut held = Vec::new();
     for demand in &demands {
         let (limit, claim) = (&demand.limit, demand.claim(route, unix_nanos));
@@ -137,7 +145,8 @@ fn describe(proxy: &Rc<Proxy>, exchange: &Exchange, route: &Arc<Route>, all: Est
     Ok(Pending {
         number,
         origin: super::origin(exchange, route, &candidate.target),
-        // A batch can outlive its task.
+        tasks: exchange.session().into_iter().flat_map(|it| it.tasks()).map(|task| task.id.to_string()).collect(),
+        // A batch is cancelled and charged after its task has ended.
         session_uid: exchange.session().map(|session| session.root().reference.uid.clone()).unwrap_or_default(),
         created_unix_nanos,
         confirmed_unix: (proxy.records.confirmed_unix)(),

@@ -68,6 +68,9 @@ impl Sweep<'_> {
         let (proxy, (kind, owner, id)) = (self.proxy, RecordKind::parse(name)?);
         let (record, now) = (proxy.records.open::<Record>(state, name)?, (proxy.records.confirmed_unix)());
         let forget = || Some(Write::DeleteKey { name: name.to_owned() });
+        if stored::tables::is_table(name) {
+            return forget().filter(|_| is_deleted(state, owner));
+        }
         if state.key(&Pending::key_of(owner, record.pending)).is_some() {
             return None;
         }

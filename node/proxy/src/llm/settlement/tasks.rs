@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::FutureExt;
 use octelium_actors::stored::Pending;
-use octelium_api::Kind;
+use octelium_api::{Kind, Object};
 use octelium_consensus::{Change, State, state::keyspace::PENDING_BATCHES};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
 
@@ -82,7 +82,21 @@ impl Tasks {
                     self.sweeper.notify_one();
                 }
             }
+            Change::Deleted(stored) => self.wake_those_of_task(state, &stored.object),
             _ => {}
+        }
+    }
+
+    fn wake_those_of_task(&mut self, state: &State, deleted: &Object) {
+        let Object::Session(session) = deleted else { return };
+        let status = session.status.as_ref().filter(|status| status.task.is_some());
+        let Some(user) = status.and_then(|status| status.user_ref.as_ref()) else { return };
+
+        for key in state.key_names(&super::pending_prefix(&user.uid)) {
+            let pending = self.proxy.records.open::<Pending>(state, key);
+            if pending.is_some_and(|pending| pending.tasks.iter().any(|task| task == deleted.uid())) {
+                self.start_or_wake(state, key);
+            }
         }
     }
 

@@ -10,7 +10,9 @@ use octelium_actors::{
         Route,
         models::{ModelRoute, Target},
     },
+    sessions::{SessionEntry, limits},
 };
+use octelium_api::scope::Lists;
 use octelium_http::{Body, Request, Response};
 use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, upstream_path};
 use octelium_policy::Value;
@@ -169,8 +171,16 @@ pub(in crate::llm) fn check_rules(
     let chosen = exchange.outcome.config.as_ref().and_then(|config| config.models.as_ref());
     let others = route.models().filter(|other| chosen.is_none_or(|chosen| !Arc::ptr_eq(other, chosen)));
     let all = chosen.into_iter().chain(others).flat_map(|models| &models.routes);
+    let all = all.filter(|model| session.is_none_or(|session| is_in_scope(route, session, model)));
     match all.filter(|model| model.targets.iter().any(|own| own.account == target.account)).any(could_allow) {
         true => Ok(()),
         false => Err(Rejection::new(Code::Denied, "policies don't allow these items as a model's input")),
     }
+}
+
+/// Whether the caller's key and tasks leave it some name of this entry.
+fn is_in_scope(route: &Route, session: &SessionEntry, model: &ModelRoute) -> bool {
+    let is_within = |listed: &String| model.prefix().is_some_and(|start| listed.starts_with(start));
+    let mut scopes = session.tasks().iter().map(|task| Lists::from(&task.grant)).chain(session.scope_of_key());
+    scopes.all(|scope| limits::covers_model(scope.models, route, &model.name) || scope.models.iter().any(is_within))
 }

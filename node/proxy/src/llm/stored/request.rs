@@ -6,10 +6,12 @@ use octelium_llm::references::{self, Elsewhere, Kind, Reference};
 use octelium_tokens::owned::CHARS_MIN;
 use octelium_translate::conversation::Id;
 
-use super::{Home, Opened, Owner, conversation, is_owned, not_found, shown};
+use super::{Home, Opened, Owner, conversation, is_owned, not_found, response::PREFIXES, shown};
 use crate::respond::{Code, Rejection};
 
-const REFERENCES_MAX: usize = 1 << 15;
+/// Encrypted content is longer than any ID.
+const CONTENT_BYTES_MIN: usize = 100;
+pub(super) const REFERENCES_MAX: usize = 1 << 15;
 /// What is longer isn't kept for the response, since only errors repeat it.
 pub(super) const REPEATED_BYTES_MAX: usize = 256;
 
@@ -59,7 +61,15 @@ impl References {
         if kind == Kind::Content && text.starts_with("__") {
             return Ok(());
         }
-        let opened = owner.open(&text);
+        let mut opened = owner.open_of_user(&text);
+        if opened.take_if(|opened| !owner.reaches(opened) && !is_of_transcript(kind, opened, &elsewhere)).is_some() {
+            if elsewhere == Elsewhere::Fails {
+                return Err(refusal(kind, &text));
+            }
+            // An agent has resumed an earlier task's transcript, which goes on as it would at another account.
+            self.all.push(Found { range, elsewhere, opened });
+            return Ok(());
+        }
         if kind == Kind::Conversation && self.has_conversation && !opened.as_ref().is_some_and(conversation::is_created)
         {
             return Err(if is_owned(&text) { not_found(&text) } else { conversation::not_created() });
@@ -152,11 +162,21 @@ impl Owner {
         let Ok(()) = references::find(body, &mut |Reference { kind, text, range, .. }| {
             if kind != Kind::External && !text.starts_with("__") {
                 let is_inherited = kind == Kind::Previous || super::leads_to_route(&text);
-                sealed.push((range, self.keys.seal(&self.binding, home, &text, is_inherited)));
+                sealed.push((range, self.keys.seal(&self.binding, &self.stamp, home, &text, is_inherited)));
             }
             Ok::<_, Infallible>(())
         });
         references::splice(body, sealed.iter().map(|(range, text)| (range.clone(), Some(text.as_str()))).collect())
+    }
+}
+
+/// Whether the caller holds the content itself. An ID mustn't pass for content, or its echo would be sealed for this caller.
+fn is_of_transcript(kind: Kind, Opened { raw, .. }: &Opened, elsewhere: &Elsewhere) -> bool {
+    match (kind, elsewhere) {
+        (_, Elsewhere::Fails) => false,
+        (Kind::Content, _) => raw.len() >= CONTENT_BYTES_MIN && !PREFIXES.iter().any(|prefix| raw.starts_with(prefix)),
+        (Kind::Item, Elsewhere::LosesCompaction(_)) => raw.starts_with("cmp_"),
+        _ => false,
     }
 }
 

@@ -26,7 +26,7 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 /// So much is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
 /// The beginnings of what is taken for an ID in an error.
-const PREFIXES: [&str; 19] = [
+pub(super) const PREFIXES: [&str; 19] = [
     conversation::PREFIX,
     "resp_",
     "msg_",
@@ -98,7 +98,7 @@ impl Sealing {
                     // A list of input items repeats what a caller has written. That must not lead to a response or another route.
                     _ => leads_to_route(raw),
                 };
-                let sealed = self.owner.keys.seal(&self.owner.binding, self.home, raw, is_inherited);
+                let sealed = self.owner.keys.seal(&self.owner.binding, &self.owner.stamp, self.home, raw, is_inherited);
                 if raw.len() <= REPEATED_BYTES_MAX && self.sealed.len() < KEPT_MAX {
                     self.add(raw, &sealed);
                 }

@@ -10,7 +10,7 @@ use octelium_policy::Budget;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::form_urlencoded;
 
-use super::{Owner, Sealing, is_owned, not_found, target_at};
+use super::{Owner, Sealing, is_owned, not_found, resumed::Resumed, target_at};
 use crate::{
     Now, Proxy,
     decision::in_flight,
@@ -78,7 +78,7 @@ async fn fetch(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response
     // An inherited response would show what it builds on, and have that sealed for this caller.
     let opened = owner.open(id).filter(|opened| !opened.is_inherited).ok_or_else(|| not_found(id))?;
     let target = target_at(route, models, opened.home).ok_or_else(|| not_found(id))?;
-    let mut sealing = Sealing::new(owner.clone(), opened.home, true, None);
+    let mut sealing = Sealing::new(owner.reading(opened.stamp), opened.home, true, None);
     sealing.add(&opened.raw, id);
     if exchange.request.method == Method::DELETE {
         let origin = settlement::origin(exchange, route, target);
@@ -160,6 +160,10 @@ pub(crate) async fn open_plain(proxy: &Proxy, exchange: &mut Exchange, route: &R
         return Ok(());
     }
     let Some(owner) = Owner::of(proxy, exchange, route).await? else { return Ok(()) };
+    let mut resumed = Resumed::default();
+    asked(exchange).path().split('/').filter_map(|segment| owner.open(segment)).for_each(|opened| resumed.add(opened));
+    resumed.pass_marks(proxy, exchange).await?;
+
     let open = |segment: &str| match owner.open(segment) {
         Some(opened) => utf8_percent_encode(&opened.raw, ESCAPED).to_string(),
         None => segment.to_owned(),

@@ -1,5 +1,6 @@
 //! Writes JSON straight into a buffer: a record for each request must not cost what a general serializer costs.
 
+use octelium_actors::sessions::entry::Rendered;
 use octelium_api::Reference;
 use serde_json::Value;
 
@@ -86,6 +87,16 @@ impl Members for Json<'_> {
         self.key(key, b"\":{");
         members(self);
         self.close(b"},");
+    }
+
+    #[inline(always)]
+    fn cached(&mut self, key: &'static str, cache: &Rendered, members: impl FnOnce(&mut Self)) {
+        if let Some(member) = cache.json.get() {
+            return self.0.extend_from_slice(member);
+        }
+        let start = self.0.len();
+        self.object(key, members);
+        cache.json.get_or_init(|| self.0[start..].into());
     }
 
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T)) {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use octelium_actors::sessions::entry::Rendered;
 use octelium_api::Reference;
 use octelium_telemetry::{otlp::Attributes, truncate};
 use serde_json::Value;
@@ -21,6 +22,8 @@ pub trait Members {
     fn reference(&mut self, key: &'static str, reference: Option<&Reference>);
     fn json(&mut self, key: &'static str, value: &Value);
     fn object(&mut self, key: &'static str, members: impl FnOnce(&mut Self));
+    /// An object that is the same in many records, and so is written once and then copied.
+    fn cached(&mut self, key: &'static str, cache: &Rendered, members: impl FnOnce(&mut Self));
     /// A list with an object for each item.
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T));
 
@@ -84,6 +87,10 @@ impl Members for Attributes<'_> {
     #[inline(always)]
     fn object(&mut self, key: &'static str, members: impl FnOnce(&mut Self)) {
         self.map(key, members);
+    }
+
+    fn cached(&mut self, key: &'static str, cache: &Rendered, members: impl FnOnce(&mut Self)) {
+        self.cached_map(key, &cache.otlp, members);
     }
 
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T)) {

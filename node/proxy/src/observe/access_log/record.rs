@@ -9,7 +9,7 @@ use octelium_http::Headers;
 use octelium_http1::MalformedRequest;
 use octelium_policy::{EvalError, Origin, RuleId};
 
-use super::{members::Members, task};
+use super::{key, members::Members, task};
 use crate::{
     decision::shadow::{Finding, Kind, Verdict},
     exchange::{ContentAccess, Exchange, Id, Peer},
@@ -147,7 +147,10 @@ impl Record<'_> {
                 out.reference("userRef", Some(&session.user.reference));
             });
         }
-        // The index of records expects it last.
+        // The index of records expects these two last.
+        if let Some(session) = self.exchange.session().or(outcome.refused_session.as_ref()) {
+            key::write(out, session);
+        }
         if let Some(session) = outcome.started_task.as_ref().or(self.exchange.session())
             && !session.tasks().is_empty()
         {
@@ -279,6 +282,8 @@ pub fn refused(out: &mut impl Members, id: Id, now: SystemTime, peer: &Peer, mal
 fn kind(out: &mut impl Members) {
     out.plain("apiVersion", octelium_api::API_VERSION.as_bytes());
     out.plain("kind", b"AccessLog");
+    // It tells a caller without a key from a record that names none because it is older.
+    out.plain("recordVersion", b"2");
 }
 
 fn request(out: &mut impl Members, Exchange { request, outcome, .. }: &Exchange) {

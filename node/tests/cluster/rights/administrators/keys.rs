@@ -75,7 +75,7 @@ async fn a_key_has_only_the_roles_that_it_was_made_with() {
     let send = async |fields: &[(&str, &str)]| {
         console.submit(&visit(&console, "/new-key").await, "/console/new-key", fields).await
     };
-    let whole = send(&[("name", "whole"), ("user", "ann")]).await;
+    let whole = send(&[("name", "whole"), ("user", "ann"), ("roles", "all")]).await;
     assert!(whole.text().replace("&#39;", "'").contains(WARNING), "{whole:?}");
     let narrow = send(&[("name", "narrow"), ("user", "ann"), ("only-team", "search"), ("roles", "none")]).await;
     assert!(owned(&api.with(&narrow.element("product")), "bb").await.is_empty());

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, iter, sync::Arc};
 
-use octelium_actors::policies::PolicyCache;
+use octelium_actors::{login, policies::PolicyCache};
 use octelium_api::{Kind, control::revision::Source, name};
 use octelium_consensus::{Command, State, Stored, Write, state};
 use octelium_policy::RuleId;
@@ -68,8 +68,9 @@ pub fn warn(before: &State, change: &mut Proposal, now: Now, domain: &str) {
             }
             _ => vec![stored],
         };
-        let mut warnings =
-            Vec::from_iter((was_prevented && id.0 == Kind::ClusterConfig).then(|| TURNED_OFF.to_owned()));
+        // Going back an edition has a warning of its own.
+        let was_set = was_prevented && !login::edition(before).has_explicit_administrators();
+        let mut warnings = Vec::from_iter((was_set && id.0 == Kind::ClusterConfig).then(|| TURNED_OFF.to_owned()));
         for holder in holders {
             if warnings.len() >= HOLDERS_MAX.min(left) || search.seen.len() > POLICIES_MAX {
                 warnings.push(INCOMPLETE.to_owned());

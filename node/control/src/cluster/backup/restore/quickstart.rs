@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use octelium_api::{
     Kind, Object,
     core::{ClusterConfig, User, credential, user},
+    edition::Edition,
     kubernetes, login, manifest,
     meta::Metadata,
     name, portable,
@@ -54,8 +55,9 @@ pub(super) fn convert(
     objects.retain(|object| {
         !matches!(object.kind(), Kind::Authenticator | Kind::ClusterConfig) && !is_same(object, &person)
     });
+    let edition = Edition::of_config(&settings).unwrap_or_default();
     objects.extend([person.clone(), settings]);
-    warnings.extend(demos::remove(&mut objects, administrator));
+    warnings.extend(demos::remove(&mut objects, administrator, edition));
     objects.retain_mut(|object| {
         if is_same(object, &person) {
             return true;
@@ -153,6 +155,7 @@ fn settings(
     })?;
     let mut merged = manifest::to_json(&portable::object(own));
     let brought = objects.iter().find(|object| object.kind() == Kind::ClusterConfig);
+    let newer = brought.and_then(Edition::of_config).filter(|edition| edition.follows(server.edition()));
     let brought = brought.map(manifest::to_json).unwrap_or_default();
     for (block, fields) in brought["spec"].as_object().into_iter().flatten() {
         let mut left_out =
@@ -173,6 +176,7 @@ fn settings(
     let merged = manifest::from_json(Kind::ClusterConfig, &merged).ok().and_then(|it| ClusterConfig::try_from(it).ok());
     let mut merged = merged.ok_or_else(|| Rejection::at("data", "its ClusterConfig conflicts with this cluster's"))?;
     let spec = merged.spec.get_or_insert_default();
+    spec.edition = newer.map_or(spec.edition, Edition::number);
     // A rule that was tried out on a laptop must not make administrators.
     if !std::mem::replace(&mut spec.authorization.get_or_insert_default().explicit_administrators, true) {
         warnings.push("`explicitAdministrators` is turned on: only rules that name the control API open it".to_owned());

@@ -12,6 +12,7 @@ use octelium_api::{
             spec::{Config, config::Type},
         },
     },
+    edition::Edition,
     grants, login, long_form, mcp, name,
     validate::{self, OnDelete},
 };
@@ -46,7 +47,7 @@ pub fn is_url(url: &str) -> bool {
 }
 
 /// Removes the demos, except those that other resources need. Returns a sentence that lists them.
-pub fn remove(objects: &mut Vec<Object>, administrator: &str) -> Option<String> {
+pub fn remove(objects: &mut Vec<Object>, administrator: &str, edition: Edition) -> Option<String> {
     let mut gone: Names = objects.iter().filter(|object| is_demo(object, administrator)).map(name_of).collect();
     for name in SERVICES {
         let is_demo = |object: &Object| matches!(object, Object::Service(Service { spec: Some(spec), .. }) if object.name() == name && has_only_demos(spec, &gone));
@@ -64,7 +65,8 @@ pub fn remove(objects: &mut Vec<Object>, administrator: &str) -> Option<String> 
     gone.extend(budgets);
 
     objects.retain(|object| !gone.contains(&name_of(object)));
-    for object in objects {
+    for object in objects.iter_mut().filter(|object| object.kind() != Kind::Credential || edition.ends_grants_of_keys())
+    {
         for grant in grants::of(object).iter().filter(|grant| gone.contains(&grant.grantee)) {
             grants::remove(object, &grant.grantee);
         }

@@ -1,0 +1,218 @@
+//! Warns of what reads as a restriction but admits callers, or restricts nothing. Each trap is named once, by the change that makes it.
+
+mod paths;
+
+use std::{
+    collections::{HashMap, HashSet},
+    iter,
+    sync::LazyLock,
+};
+
+use octelium_api::{
+    Kind, Object,
+    core::{
+        policy::{Spec, spec::Rule},
+        service::{self, spec::Mode},
+    },
+    edition::HTTP_READ_ONLY,
+    llm, long_form, mcp, name, openapi, require, suggest,
+};
+use regex::Regex;
+
+use super::{Plan, Put, Warnings};
+use crate::change::rules;
+
+/// A condition with one of these asks who calls.
+const CALLER: [&str; 7] =
+    ["ctx.user", "ctx.groups", "ctx.teams", "ctx.claims", "ctx.device", "userRef", "credentialRef"];
+
+/// Before or after the change.
+#[derive(Clone, Copy)]
+pub(super) enum Moment {
+    Before,
+    After,
+}
+
+impl Plan {
+    /// The changed documents that somebody has written just now.
+    pub(super) fn written_documents(&self) -> impl Iterator<Item = &Put> {
+        self.changed_documents().filter(|_| !self.is_restore && !self.actor.writes_routes)
+    }
+
+    pub(super) fn warn_of_traps(&self, warnings: &mut Warnings) {
+        let mut policies = HashMap::new();
+        for put in self.written_documents() {
+            let new = self.new_traps(put.old(), &put.object);
+            if !new.is_empty() {
+                warnings.entry(put.id()).or_default().extend(new);
+            }
+            if put.object.kind() == Kind::Policy && put.before.is_some() {
+                policies.insert(put.object.name(), put.id());
+            }
+        }
+
+        // A Policy's new rule can also be a trap at a Service that doesn't change.
+        for stored in self.state.list(Kind::Service).take_while(|_| !policies.is_empty()) {
+            let service = &stored.object;
+            let Some(id) = attached_names(service).find_map(|name| policies.get(name)) else { continue };
+            if self.get(Kind::Service, service.uid()) == Some(service) && self.may_show(service) {
+                let new = self.new_traps(Some(service), service).into_iter();
+                warnings
+                    .entry(id.clone())
+                    .or_default()
+                    .extend(new.map(|trap| format!("at Service `{}`, {trap}", service.name())));
+            }
+        }
+    }
+
+    fn new_traps(&self, before: Option<&Object>, after: &Object) -> Vec<String> {
+        let mut found = self.traps(after, Moment::After);
+        if let Some(before) = before.filter(|_| !found.is_empty()) {
+            let old: HashSet<_> = self.traps(before, Moment::Before).into_iter().collect();
+            found.retain(|trap| !old.contains(trap));
+        }
+        found
+    }
+
+    fn traps(&self, object: &Object, moment: Moment) -> Vec<String> {
+        if self.only_narrows(object) {
+            let warning = |policy| {
+                format!(
+                    "spec.authorization: the ALLOW rules of {policy} admit nobody here, since a key only narrows; give them to its User"
+                )
+            };
+            return self.admitting_policies(object, moment).into_iter().map(warning).collect();
+        }
+        let service = rules::service_spec(object);
+        let has_allow = service.is_some_and(|spec| spec.allow.is_some());
+
+        let mut found = Vec::new();
+        for (path, policy) in rules::policies(object) {
+            for (index, rule) in rules::allowing(&policy) {
+                found.extend(
+                    self.trap_of_rule(&policy, rule, has_allow).map(|trap| format!("{path}.rules[{index}]: {trap}")),
+                );
+            }
+        }
+        if has_allow {
+            for (name, policy) in self.attached(object, moment).filter(|(name, _)| *name != HTTP_READ_ONLY) {
+                let traps = rules::allowing(policy).filter_map(|(_, rule)| self.trap_of_rule(policy, rule, true));
+                found.extend(traps.map(|trap| format!("spec.authorization.policies: in Policy `{name}`, {trap}")));
+            }
+        }
+        if has_read_only(object) && !self.edition().read_only_admits_nobody() {
+            found.push(read_only_trap(object.kind()));
+        }
+        found.extend(service.into_iter().flat_map(|spec| [idle_requirements(spec), paths::detours(spec)].concat()));
+        found
+    }
+
+    fn trap_of_rule(&self, policy: &Spec, rule: &Rule, is_beside_allow: bool) -> Option<String> {
+        let enforcing = policy.enforcement_rules.iter().flat_map(|it| &it.condition);
+        let mut texts = rule.condition.iter().chain(enforcing).flat_map(rules::texts);
+        let names_callers = texts.any(|text| CALLER.iter().any(|part| text.contains(part)));
+        let is_bounded = is_beside_allow && self.edition().allow_bounds_policies();
+
+        let fault = match (names_callers, is_bounded) {
+            (true, _) => "binds only the callers that it names",
+            (false, true) => "is skipped if a value is missing",
+            (false, false) if is_beside_allow => "admits callers that `spec.allow` doesn't list",
+            (false, false) => "also admits whoever it matches",
+        };
+        let field = match rule {
+            _ if !rule.mark.is_empty() => "mark",
+            _ if rule.approval.is_some() && is_beside_allow => "approval",
+            _ if !is_beside_allow || is_bounded || names_callers => return None,
+            _ => return Some(format!("an ALLOW rule {fault}; to restrict, use `require` or a DENY rule")),
+        };
+        Some(format!(
+            "an ALLOW rule with `{field}` {fault}; move it to `require`, which binds whoever gets in and admits nobody"
+        ))
+    }
+
+    /// The Policies that a resource lists and the author may read, each with its name.
+    pub(super) fn attached<'p>(
+        &'p self,
+        object: &'p Object,
+        moment: Moment,
+    ) -> impl Iterator<Item = (&'p str, &'p Spec)> {
+        attached_names(object).filter_map(move |name| {
+            let found = match moment {
+                Moment::Before => &self.state.by_name(Kind::Policy, name)?.object,
+                Moment::After => self.by_name(Kind::Policy, name)?,
+            };
+            let Object::Policy(policy) = found else { return None };
+            Some((name, policy.spec.as_ref().filter(|_| self.may_show(found))?))
+        })
+    }
+}
+
+/// With their parents.
+fn attached_names(object: &Object) -> impl Iterator<Item = &str> {
+    object
+        .attached_policies()
+        .iter()
+        .flat_map(|own| iter::successors(Some(own.as_str()), |&it| name::parent_policy(it)))
+}
+
+pub(super) fn has_read_only(object: &Object) -> bool {
+    attached_names(object).any(|name| name == HTTP_READ_ONLY)
+}
+
+fn read_only_trap(holder: Kind) -> String {
+    let effect = match holder {
+        Kind::Service => "every User read this Service",
+        Kind::Namespace => "every User read its HTTP Services",
+        Kind::ClusterConfig => "every User read all HTTP Services",
+        _ => "its callers read all HTTP Services",
+    };
+    format!(
+        "spec.authorization.policies: `{HTTP_READ_ONLY}` lets {effect}; `require: [{{readOnly: true}}]` only restricts"
+    )
+}
+
+/// The texts in quotes within what `pattern` matches.
+pub(super) fn literals<'t>(pattern: &Regex, text: &'t str) -> Vec<&'t str> {
+    // A literal that is joined with more is only a part of a name.
+    let whole = pattern.find_iter(text).filter(|found| !text[found.end()..].trim_start().starts_with('+'));
+    whole.flat_map(|found| found.as_str().split(['"', '\'']).skip(1).step_by(2)).collect()
+}
+
+/// Warnings about each `when` that asks for a kind of request or an MCP server which the Service doesn't have.
+fn idle_requirements(spec: &service::Spec) -> Vec<String> {
+    static SERVERS: LazyLock<Regex> = LazyLock::new(|| {
+        let name = r#"["'][^"'\\]+["']"#;
+        let field = r"ctx\.request\.mcp\.server";
+        Regex::new(&format!(r"{field}\s*(?:[=!]=\s*{name}|in\s*\[(?:\s*{name}\s*,?)+)|{name}\s*[=!]=\s*{field}"))
+            .expect("it is valid")
+    });
+    if require::fields(spec).next().is_none() {
+        return Vec::new();
+    }
+    let protocols = [
+        ("ctx.request.mcp", mcp::is_served(spec)),
+        ("ctx.request.llm", llm::is_served(spec)),
+        ("ctx.request.openapi", openapi::block(spec).is_some()),
+        ("ctx.request.grpc", long_form::mode(spec) == Mode::Grpc),
+    ];
+    let long = long_form::expanded(spec);
+    let blocks = octelium_api::config::all(&long).filter_map(|(_, config)| mcp::block(config));
+    let servers: Vec<_> = blocks.flat_map(|block| &block.servers).map(mcp::server_name).collect();
+
+    let mut found = Vec::new();
+    for field in require::fields(spec) {
+        for (index, requirement) in field.requirements.iter().enumerate() {
+            let path = format!("{}.require[{index}].when", field.owner);
+            for (part, _) in protocols.iter().filter(|(part, is_served)| !is_served && requirement.when.contains(part))
+            {
+                found.push(format!("{path}: no request to this Service has `{part}`"));
+            }
+            let mut named = literals(&SERVERS, &requirement.when).into_iter().filter(|_| mcp::is_served(spec));
+            if let Some(server) = named.find(|server| !servers.contains(server)) {
+                let hint = suggest::did_you_mean(server, servers.iter().copied());
+                found.push(format!("{path}: `mcp.servers` has no `{server}`{hint}"));
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,185 @@
+//! The Services, Users and keys whose access a change can bear on. In doubt, one is touched.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use octelium_actors::{
+    login,
+    sessions::{Maker, Standing, UserEntry, credential::state_of},
+};
+use octelium_api::{
+    Kind, Object,
+    core::{ClusterConfig, Credential, cluster_config::spec::Authorization, user},
+    name,
+    team::{self, Team},
+};
+use octelium_consensus::{Change, State};
+use octelium_policy::{Origin, Policy};
+
+use crate::explain::review::{Compiled, ways};
+
+/// The kinds of a User's ways in.
+const WAYS: [Kind; 3] = [Kind::Credential, Kind::Session, Kind::Device];
+
+pub fn bears_on_access(kind: Kind) -> bool {
+    use Kind::{ClusterConfig, Group, IdentityProvider, Namespace, Policy, Service, User};
+    WAYS.contains(&kind) || [ClusterConfig, Group, IdentityProvider, Namespace, Policy, Service, User].contains(&kind)
+}
+
+/// All by name, but for `owners`.
+#[derive(Default)]
+pub struct Touched {
+    pub services: HashSet<String>,
+    pub users: HashSet<String>,
+    /// The uids of those Users who have changed themselves, or whose ways in have.
+    pub owners: HashSet<String>,
+    /// With the models of their scopes before and after.
+    pub keys: HashMap<String, Vec<String>>,
+    pub groups: HashSet<String>,
+    pub has_teams: bool,
+    /// Whether Users can get other Groups or teams, or other meanings of their policies.
+    pub has_memberships: bool,
+    /// Whether what IdentityProviders can hand out may differ at any Service.
+    pub has_newcomers: bool,
+}
+
+/// The changed resources that others depend on.
+#[derive(Default)]
+struct Causes<'s> {
+    policies: HashSet<&'s str>,
+    /// Also those that a changed team lists.
+    groups: HashSet<&'s str>,
+    namespaces: HashSet<&'s str>,
+    /// The uids of Users with another standing.
+    makers: HashSet<&'s str>,
+    has_providers: bool,
+    has_edition: bool,
+    has_authorization: bool,
+}
+
+impl Touched {
+    /// `present` has what is the same in both states.
+    pub fn between(states: [&State; 2], present: &Compiled) -> Self {
+        let [before, after] = states;
+        let mut touched = Self::default();
+        let mut causes = Causes {
+            has_edition: login::edition(before) != login::edition(after),
+            has_authorization: authorization(before) != authorization(after),
+            ..Causes::default()
+        };
+        for change in before.changes(after) {
+            let versions = match change {
+                Change::Created(one) | Change::Deleted(one) => vec![one],
+                Change::Updated { old, new } => vec![old, new],
+                _ => continue,
+            };
+            versions.into_iter().for_each(|stored| touched.add(states, &stored.object, &mut causes));
+        }
+
+        let has_all = causes.has_edition || causes.has_authorization;
+        let routes = present.routes.iter().filter(|(_, route)| {
+            has_all || causes.namespaces.contains(&*route.namespace.name) || causes.are_among(&route.policies)
+        });
+        touched.services.extend(routes.map(|(name, _)| name.clone()));
+
+        touched.groups = causes.groups.iter().map(|group| (*group).to_owned()).collect();
+        touched.has_memberships = causes.has_edition || causes.has_providers || touched.has_teams;
+        let is_shared = touched.has_memberships || !causes.policies.is_empty();
+        if is_shared || !causes.groups.is_empty() {
+            let users = after.list(Kind::User).filter_map(|user| present.user(user.object.name()));
+            touched.users.extend(users.filter(|user| causes.touch_user(user)).map(|user| user.reference.name.clone()));
+            touched.has_newcomers = true;
+        }
+        if is_shared || !causes.makers.is_empty() {
+            let all = WAYS.into_iter().flat_map(|kind| after.list(kind)).map(|stored| &stored.object);
+            all.filter(|way| causes.touch_way(after, way)).for_each(|way| touched.add_way(states, way));
+        }
+        touched
+    }
+
+    fn add<'s>(&mut self, states: [&State; 2], object: &'s Object, causes: &mut Causes<'s>) {
+        match object.kind() {
+            Kind::Service => _ = self.services.insert(object.name().to_owned()),
+            Kind::Policy => _ = causes.policies.insert(object.name()),
+            Kind::Group => _ = causes.groups.insert(object.name()),
+            Kind::IdentityProvider => causes.has_providers = true,
+            Kind::Namespace => {
+                causes.namespaces.insert(object.name());
+                let Some(team) = Team::of(object) else { return };
+                self.has_teams = true;
+                for (_, list) in team::lists(team.spec) {
+                    causes.groups.extend(list.groups.iter().map(String::as_str));
+                    self.users.extend(list.users.iter().cloned());
+                }
+                states[1].in_namespace(Kind::User, team.name).for_each(|user| self.add_owner(&user.object));
+            }
+            Kind::User => {
+                self.add_owner(object);
+                self.has_newcomers |= ways::has_policies(object);
+                let [old, new] = states.map(|state| Standing::of(state, object.uid()));
+                causes.makers.extend((old != new && old != Standing::Deleted).then(|| object.uid()));
+            }
+            kind if WAYS.contains(&kind) => self.add_way(states, object),
+            _ => {}
+        }
+    }
+
+    fn add_owner(&mut self, user: &Object) {
+        self.users.insert(user.name().to_owned());
+        self.owners.insert(user.uid().to_owned());
+    }
+
+    fn add_way(&mut self, states: [&State; 2], way: &Object) {
+        // A deleted User is touched anyway.
+        if let Some(user) = way.owners().find_map(|uid| states[1].get(Kind::User, uid)) {
+            self.add_owner(&user.object);
+        }
+
+        let credential = state_of(states[1], way);
+        if credential.is_key {
+            let models = credential.scope.iter().flat_map(|scope| &scope.models);
+            self.keys.entry(way.name().to_owned()).or_default().extend(models.cloned());
+        }
+    }
+}
+
+impl Causes<'_> {
+    fn are_among(&self, policies: &[Arc<Policy>]) -> bool {
+        let is_changed = |policy: &Arc<Policy>| match &**policy.origin() {
+            Origin::Named(named) => self.policies.contains(&*named.name),
+            // It may stand in for a missing one.
+            Origin::BuiltIn(_) => true,
+            Origin::Inline { .. } => false,
+        };
+        !self.policies.is_empty() && policies.iter().any(is_changed)
+    }
+
+    fn touch_user(&self, user: &UserEntry) -> bool {
+        let mut groups = user.resource().and_then(|user| user.spec.as_ref()).into_iter().flat_map(|spec| &spec.groups);
+        self.has_edition
+            || self.has_providers && user.kind == user::spec::Type::Human
+            || groups.any(|group| self.groups.contains(&**group))
+            || self.are_among(&user.policies)
+    }
+
+    fn touch_way(&self, state: &State, way: &Object) -> bool {
+        let attached = way.attached_policies().iter();
+        let mut named =
+            attached.flat_map(|name| std::iter::successors(Some(&**name), |name| name::parent_policy(name)));
+        let has_maker = || Maker::all_of(state, way).iter().flatten().any(|maker| self.makers.contains(&*maker.uid));
+        let is_for_team = matches!(way, Object::Credential(Credential { spec: Some(spec), .. }) if self.namespaces.contains(&*spec.team));
+        self.has_edition
+            || is_for_team
+            || named.any(|name| self.policies.contains(name))
+            || !self.makers.is_empty() && has_maker()
+    }
+}
+
+fn authorization(state: &State) -> Option<&Authorization> {
+    match &state.list(Kind::ClusterConfig).next()?.object {
+        Object::ClusterConfig(ClusterConfig { spec: Some(spec), .. }) => spec.authorization.as_ref(),
+        _ => None,
+    }
+}
