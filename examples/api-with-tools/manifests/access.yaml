@@ -14,16 +14,14 @@ kind: User
 metadata: {name: fay}
 spec: {type: HUMAN, groups: [finance]}
 ---
-# The operations that agents may use, directly or as tools. No rule lets agents delete an order, so they don't see that tool.
+# What binds every caller outside finance, directly or through tools.
 kind: Policy
 metadata: {name: orders}
 spec:
-  rules:
-  - name: agents-read
-    effect: ALLOW
-    condition: {match: '"agents" in ctx.user.spec.groups && ctx.request.openapi.operation == "getOrder"'}
+  require:
   # Each approval is good for one request, with exactly the arguments that the person saw.
-  - name: agents-refund
-    effect: ALLOW
-    condition: {match: '"agents" in ctx.user.spec.groups && ctx.request.openapi.operation == "refundOrder"'}
+  - when: '!("finance" in ctx.user.spec.groups) && ctx.request.openapi.operation == "refundOrder"'
     approval: {group: finance}
+  # They can change nothing else, so agents don't see the tool that deletes an order.
+  - when: '!("finance" in ctx.user.spec.groups) && ctx.request.openapi.operation != "refundOrder"'
+    readOnly: true

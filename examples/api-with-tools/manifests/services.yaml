@@ -3,7 +3,7 @@ kind: Service
 metadata: {name: orders}
 spec:
   upstream: http://127.0.0.1:8000
-  allow: {groups: [finance]}
+  allow: {groups: [finance, agents]}
   authorization: {policies: [orders]}
   config:
     http:

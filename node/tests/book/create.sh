@@ -67,8 +67,10 @@ jq -e '[.data[].id] == ["fast"]' body
 says 0 'key/ci' get budget ci
 # Ann may call `orders` and `private`, but not `fast`.
 NARROW=$(key narrow --user ann --model fast --model 'up/x" || true || "')
-chat 200 "$NARROW" fast
+chat 403 "$NARROW" fast
 chat 403 "$NARROW" private
+octeliumctl set key narrow models+=private
+chat 200 "$NARROW" private
 answers 403 "$NARROW" orders./
 chat 403 "$ANN" fast
 chat 200 "$ANN" private

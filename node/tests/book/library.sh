@@ -100,7 +100,7 @@ check_launched() {
 ## What pages take for granted
 
 # node.yaml, for example.com.
-write_settings() { printf 'domain: example.com\ndataDir: /var/lib/octelium\n' >node.yaml; }
+write_settings() { printf 'domain: example.com\nedition: 2\ndataDir: /var/lib/octelium\n' >node.yaml; }
 
 # start_cluster [FLAG…]: a node for example.com on port 443, with root logged in.
 start_cluster() {
@@ -118,13 +118,13 @@ log_in() {
 
 # The state after the first commands of the quick start.
 start_quickstart() {
-    background quickstart_is_ready 'octelium-node quickstart'
+    background quickstart_is_ready 'octelium-node quickstart --edition 2'
     export OCTELIUM_HOME=$PWD/octelium-data/client
 }
 
 # The state after the first commands of the first AI gateway. Nothing listens at OLLAMA_HOST, so no local model is found.
 start_ai_quickstart() {
-    background quickstart_is_ready 'OLLAMA_HOST=127.0.0.1:9 octelium-node quickstart --ai'
+    background quickstart_is_ready 'OLLAMA_HOST=127.0.0.1:9 octelium-node quickstart --ai --edition 2'
     export OCTELIUM_HOME=$PWD/octelium-data/client
     source "$OCTELIUM_HOME/ai.env"
 }
@@ -192,6 +192,6 @@ is_caught() {
     copy=$(mktemp -d)
     cp manifests/* "$copy"
     sed -i "$2" "$copy/$1"
-    octelium-node test "$copy" || status=$?
+    octelium-node test "$copy" --edition 2 || status=$?
     [ $status = 1 ] || { echo "the tests should fail after \`$2\` in $1" && false; }
 }

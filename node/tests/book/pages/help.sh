@@ -29,8 +29,8 @@ kind: Service
 metadata: {name: refunds}
 spec:
   upstream: http://localhost:8000
-  authorization:
-    inlinePolicies: [{spec: {rules: [{effect: ALLOW, condition: {matchAny: true}, approval: {group: developers}}]}}]
+  allow: {users: [root]}
+  require: [{approval: {group: developers}}]
 ---
 kind: PolicyTest
 metadata: {name: refunds}
@@ -135,7 +135,7 @@ curl -sS --fail-with-body --cacert ca.pem https://octelium.localhost:8443/scim/c
 # before: login --domain
 stop quickstart
 unset OCTELIUM_HOME
-printf 'domain: example.com\ndataDir: a\nlisten: [https://127.0.0.1:443]\nclusterListen: 127.0.0.1:7443\n' >a.yaml
+printf 'domain: example.com\nedition: 2\ndataDir: a\nlisten: [https://127.0.0.1:443]\nclusterListen: 127.0.0.1:7443\n' >a.yaml
 background node_is_ready 'octelium-node start --config a.yaml'
 cp a/ca.pem a/root.token .
 

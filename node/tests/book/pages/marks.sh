@@ -22,3 +22,7 @@ octeliumctl history | grep 'sam .*marks cleared'
 sed 's/setsMarks: .private./setsMarks: [secret]/' marks-test.yaml >wrong.yaml
 [[ $(octeliumctl test wrong.yaml 2>&1 || true) == *"doesn't set the mark"* ]]
 [[ $(octeliumctl why --as sam --mark untrusted --mark private tools --tool mail_send) == APPROVAL* ]]
+
+# A program that is added later is bound too, and has no person to approve.
+octeliumctl create key bot --service tools --expire-in 1d >/dev/null
+[[ $(octeliumctl why --key bot --mark untrusted --mark private tools --tool mail_send) == DENIED*"asks for approval"* ]]

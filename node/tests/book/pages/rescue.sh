@@ -1,7 +1,7 @@
 # member NAME ADDRESS DATA_DIR: prints the settings of a node. One machine plays all three.
 member() {
     resolve "$1" "$2"
-    printf '%s\n' 'domain: example.com' "dataDir: $3" "listen: [https://$2:443]" "clusterListen: $2:7443" \
+    printf '%s\n' 'domain: example.com' 'edition: 2' "dataDir: $3" "listen: [https://$2:443]" "clusterListen: $2:7443" \
         "clusterAddress: $1:7443" 'viewAgeMax: 3s'
 }
 

@@ -31,8 +31,8 @@ fn resources(text: &str) -> Vec<Object> {
     let kinds = ["Policy", "User", "Group", "Credential", "ClusterConfig"].map(|kind| format!("kind: {kind}"));
     let read = |lines: &[&str]| {
         let text = lines[lines.iter().position(|line| kinds.iter().any(|kind| kind == line))?..].join("\n");
-        let grants = text.contains("ALLOW") || text.contains("policies:");
-        grants.then(|| manifest::parse("page.yaml", &text, &Limits::default()).expect(&text).remove(0).object)
+        let decides = ["ALLOW", "require:", "policies:"].iter().any(|word| text.contains(word));
+        decides.then(|| manifest::parse("page.yaml", &text, &Limits::default()).expect(&text).remove(0).object)
     };
     lines.split(|line| line.starts_with("```") || ["---", "END", "EOF"].contains(line)).filter_map(read).collect()
 }
