@@ -2,6 +2,7 @@
 //!
 //! `HISTORY_SEEDS=0..1000` chooses the seeds. A seed gives the same history in any range.
 
+mod limits;
 mod model;
 mod properties;
 mod site;
@@ -127,12 +128,16 @@ impl Drop for History<'_> {
     }
 }
 
-#[tokio::test]
-async fn no_right_outgrows_or_outlives_its_grant() {
-    let seeds = Vec::from_iter(env::var("HISTORY_SEEDS").map_or(DEFAULT_SEEDS, |range| {
+fn seeds(default: Range<usize>) -> Vec<usize> {
+    Vec::from_iter(env::var("HISTORY_SEEDS").map_or(default, |range| {
         let (start, end) = range.split_once("..").expect("HISTORY_SEEDS is a range, such as 0..1000");
         start.parse().unwrap()..end.parse().unwrap()
-    }));
+    }))
+}
+
+#[tokio::test]
+async fn no_right_outgrows_or_outlives_its_grant() {
+    let seeds = seeds(DEFAULT_SEEDS);
     let mut cases = BTreeMap::new();
     for seeds in seeds.chunks(SEEDS_PER_NODE) {
         let mut site = Site::start().await;
