@@ -42,6 +42,7 @@ mod month;
 mod nodes {
     mod budgets;
     pub mod levels;
+    mod limits;
     mod marks;
     mod mcp;
     mod outage;

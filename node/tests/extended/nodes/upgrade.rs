@@ -51,7 +51,7 @@ enum Version {
     New,
 }
 
-fn api_at(member: &Member) -> Api {
+pub fn api_at(member: &Member) -> Api {
     Api::anonymous(member.process().https, &member.process().ca_file(), &format!("octelium-api.{DOMAIN}"))
 }
 
@@ -239,13 +239,19 @@ async fn answer_at(member: &Member, ask: &Ask, token: &str) -> Value {
     .await
 }
 
+/// An `octeliumctl` that calls this member with this token.
+pub fn client_of(program: &Path, member: &Member, token: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().env("OCTELIUM_HOME", "mem").env("OCTELIUM_DOMAIN", DOMAIN);
+    command.env("OCTELIUM_ACCESS_TOKEN", token).env("OCTELIUM_CA_FILE", member.process().ca_file());
+    command.env("OCTELIUM_ADDRESS", member.process().https.to_string()).stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
+
 /// What `octeliumctl logs` prints: the records, and its warnings or errors.
 async fn logs_of_wanted_model(program: &Path, member: &Member, root: &str) -> (String, String) {
-    let mut command = Command::new(program);
+    let mut command = client_of(program, member, root);
     command.args(["logs", "--since", "1h", "--model", "wanted-model", "-o", "json"]);
-    command.env_clear().env("OCTELIUM_HOME", "mem").env("OCTELIUM_DOMAIN", DOMAIN);
-    command.env("OCTELIUM_ACCESS_TOKEN", root).env("OCTELIUM_CA_FILE", member.process().ca_file());
-    command.env("OCTELIUM_ADDRESS", member.process().https.to_string()).stdin(Stdio::null()).kill_on_drop(true);
     let output = soon("the end of octeliumctl", Box::pin(command.output())).await.unwrap();
     (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
 }
