@@ -145,8 +145,12 @@ impl Resolved<'_> {
         let found = self.models.find(listed);
         let is_alias = found
             .is_some_and(|entry| entry.targets.iter().all(|it| it.has_one_model && it.model_for(listed) != listed));
-        let is_own_name =
-            |name: &str| start.map_or_else(|| is_same(listed, name), |start| Pattern::Between(start, "").has(name));
+        let is_own_name = |name: &str| match start {
+            Some(start) => Pattern::Between(start, "").has(name),
+            // The prefix of `openai/gpt-5` chooses a provider, so that name isn't another one's `gpt-5`.
+            None if found.is_some() && listed.contains('/') => Pattern::Name(listed).has(name),
+            None => is_same(listed, name),
+        };
         if !is_alias && self.names().any(is_own_name) {
             return true;
         }
