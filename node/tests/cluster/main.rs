@@ -52,6 +52,16 @@ mod lasting {
     mod statistics;
     mod wrapped_key;
 }
+mod limits {
+    mod changes;
+    mod editions;
+    mod keys;
+    mod models;
+    mod records;
+    mod requirements;
+    mod stored;
+    mod warnings;
+}
 mod listeners;
 mod lists;
 mod llm {
