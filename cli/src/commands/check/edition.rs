@@ -54,10 +54,10 @@ pub(super) async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
     compared.warnings.iter().for_each(|warning| output::warning(warning));
 
     let findings = [
-        section("Access", compared.changes.iter().map(review::change)),
+        section("Access", compared.changes.iter().map(with_lost_condition)),
         section("Keys and rules", tried.results.into_iter().flat_map(|result| result.warnings)),
         section(
-            "To keep callers that an `allow` doesn't list, with all that it admits to",
+            "To keep these callers (an `allow` admits to the whole Service, which may be more than they have now)",
             readmissions(cluster, &compared.changes).await,
         ),
     ];
@@ -74,6 +74,13 @@ pub(super) async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
     ))?)
 }
 
+fn with_lost_condition(change: &AccessChange) -> String {
+    match change.grant.as_ref().filter(|grant| change.effect() == Effect::Lost && !grant.condition.is_empty()) {
+        Some(grant) => format!("{}; until now: {}", review::change(change), review::access(grant)),
+        None => review::change(change),
+    }
+}
+
 fn section(title: &str, lines: impl IntoIterator<Item = String>) -> String {
     let lines: String = lines.into_iter().map(|line| format!("  {}\n", plain(&line.replace('\n', " ")))).collect();
     if lines.is_empty() { lines } else { format!("\n{title}:\n{lines}") }
@@ -87,6 +94,14 @@ async fn readmissions(cluster: &mut Cluster, changes: &[AccessChange]) -> Vec<St
         for service in change.grant.iter().filter(|grant| grant.through.is_empty()).flat_map(|grant| &grant.services) {
             losers.entry(service).or_default().extend(users.clone().map(String::as_str));
         }
+    }
+
+    let is_abridged = |change: &AccessChange| {
+        change.holder_count as usize > change.holders.len()
+            || change.grant.as_ref().is_some_and(|grant| change.service_count as usize > grant.services.len())
+    };
+    if losers.len() > SERVICES_MAX || changes.iter().any(|it| it.effect() == Effect::Lost && is_abridged(it)) {
+        output::warning("the commands name only some Users and Services; list Groups instead, and check again");
     }
 
     let mut commands = Vec::new();
