@@ -52,7 +52,12 @@ impl<'g> Index<'g> {
             let at = held.binary_search_by_key(&target?, |it| it.reached.target).ok()?;
             Some(held[at])
         };
-        let covers = |of_user: Held<'_>| of_user.grant.words.is_always() || of_user.is_like(Held { grant, reached });
+        let covers = |of_user: Held<'_>| {
+            let words = &of_user.grant.words;
+            // Other rules can have the same effect, as those of `http-read-only` do in both editions.
+            words.is_always()
+                || words.is_like(&grant.words) && (!words.is_abridged || of_user.reached.digest == reached.digest)
+        };
         match find(place(grant)) {
             Some(other) => Counterpart::Some(other),
             None if !grant.is_extra && !grant.is_whole && find(("", "")).is_some_and(covers) => Counterpart::OfUser,

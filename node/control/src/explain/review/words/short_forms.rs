@@ -105,8 +105,14 @@ impl<'a> Writer<'a> {
 
     /// Whether [`Self::limits`] has words for it.
     pub(super) fn is_limit(&self, step: &Step<'_>) -> bool {
-        step.effect == "DENY"
-            && (self.requirement(step).is_some() || self.part(step).is_some_and(|part| self.knows_caller(&part)))
+        let is_of_part = self.part(step).is_some_and(|part| self.knows_caller(&part)) || self.is_of_hidden_part(step);
+        step.effect == "DENY" && (self.requirement(step).is_some() || is_of_part)
+    }
+
+    /// Whether it is of the `allow` of a part of a Service that the reader may not get.
+    fn is_of_hidden_part(&self, step: &Step<'_>) -> bool {
+        let path = step.policy.origin().inline_name();
+        allow::is_field(path) && path != allow::OF_SERVICE && !self.shows(step)
     }
 
     /// Like `only under /admin`, if all these rules are of such `allow`s.
@@ -123,7 +129,9 @@ impl<'a> Writer<'a> {
         let mut excepted = Vec::new();
         let mut limits = Vec::new();
         for step in limiting {
-            if kind(step).is_none() {
+            if self.is_of_hidden_part(step) {
+                limits.push("except restricted parts".to_owned());
+            } else if kind(step).is_none() {
                 limits.push(format!("read-only{}", self.occasion(step)));
             } else if only.is_empty() || only.iter().any(|allowing| kind(allowing) != kind(step)) {
                 excepted.push(self.requests(step)?);
