@@ -167,7 +167,8 @@ async fn why_and_the_request_path_decide_alike() {
     let records = until("all records", async || {
         let log = std::fs::read_to_string(cluster.log_path()).unwrap();
         let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n')).map(str::to_owned);
-        let by_id: std::collections::HashMap<_, _> = lines.map(|line| (line[61..93].to_owned(), line)).collect();
+        let id_in = |line: &str| line.split_once(r#""id":""#).unwrap().1[..32].to_owned();
+        let by_id: std::collections::HashMap<_, _> = lines.map(|line| (id_in(&line), line)).collect();
         sent.iter().map(|(.., id)| by_id.get(id).cloned()).collect::<Option<Vec<_>>>()
     });
     let records = records.await;
