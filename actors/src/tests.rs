@@ -135,6 +135,7 @@ pub(crate) fn route() -> Route {
     Route {
         anonymous: None,
         open_paths: None,
+        egress: Box::default(),
         port: 80,
         served_upstreams: Box::default(),
         confinement: None,

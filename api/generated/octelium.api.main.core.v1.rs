@@ -910,6 +910,12 @@ pub mod service {
         /// Compresses responses. Short for `config.http.compression: {}`. Since level 24.
         #[prost(bool, tag = "10043")]
         pub compress: bool,
+        /// Hosts that a sandbox reaches through this Service, like `github.com`. Implies `isPublic`. At most 64. Since level 25.
+        #[prost(string, repeated, tag = "10011")]
+        pub egress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Another upstream or credential for some of them. At most 64. Since level 25.
+        #[prost(message, repeated, tag = "10012")]
+        pub egress_overrides: ::prost::alloc::vec::Vec<spec::EgressOverride>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -960,6 +966,32 @@ pub mod service {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Service.Spec.UpstreamAuth".into()
+            }
+        }
+        /// How one host of `egress` differs from the others.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct EgressOverride {
+            /// One of `egress`. Required.
+            #[prost(string, tag = "1")]
+            pub host: ::prost::alloc::string::String,
+            /// The URL of a mirror, which may have a path. Default: the Service's `upstream`, or else `<https://`> and the host.
+            #[prost(string, tag = "2")]
+            pub upstream: ::prost::alloc::string::String,
+            /// Its credential. Default: the Service's.
+            #[prost(message, optional, tag = "3")]
+            pub upstream_auth: ::core::option::Option<UpstreamAuth>,
+            /// It gets no credential. Default: false.
+            #[prost(bool, tag = "4")]
+            pub without_upstream_auth: bool,
+        }
+        impl ::prost::Name for EgressOverride {
+            const NAME: &'static str = "EgressOverride";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.EgressOverride".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.EgressOverride".into()
             }
         }
         /// The requests under a path.
@@ -13601,6 +13633,10 @@ pub struct Requirement {
     /// The request is denied if it may change something. Not with `mark` or `approval`. Default: false.
     #[prost(bool, tag = "5")]
     pub read_only: bool,
+    /// Only for requests that may change something: those that `readOnly` denies, except git's clones and fetches. Not with
+    /// `readOnly`. Default: false. Since level 25.
+    #[prost(bool, tag = "6")]
+    pub writes: bool,
 }
 impl ::prost::Name for Requirement {
     const NAME: &'static str = "Requirement";

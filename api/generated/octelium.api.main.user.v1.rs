@@ -1089,6 +1089,9 @@ pub mod service {
         /// The part of its host name before the cluster's domain. Empty for `default.default`.
         #[prost(string, tag = "3")]
         pub primary_hostname: ::prost::alloc::string::String,
+        /// The hosts that a sandbox reaches through it.
+        #[prost(string, repeated, tag = "10000")]
+        pub egress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
     impl ::prost::Name for Status {
         const NAME: &'static str = "Status";
@@ -1684,10 +1687,10 @@ pub mod approval {
         /// For MCP: the name of the tool, prompt or resource.
         #[prost(string, tag = "4")]
         pub mcp_name: ::prost::alloc::string::String,
-        /// The operation of the Service's OpenAPI document.
+        /// The operation of the Service's OpenAPI document, or `git push`.
         #[prost(string, tag = "5")]
         pub operation: ::prost::alloc::string::String,
-        /// That operation's summary in the document.
+        /// That operation's summary in the document, or a push in one line.
         #[prost(string, tag = "6")]
         pub summary: ::prost::alloc::string::String,
         /// The HTTP method. It is also set for a tool that comes from an API.
@@ -1699,7 +1702,7 @@ pub mod approval {
         /// The headers that the approval is good for, each as `name: value`. The values of credentials are left out.
         #[prost(string, repeated, tag = "9")]
         pub headers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// The body, or the arguments of an MCP request. At most 64 KiB.
+        /// The body, the arguments of an MCP request, or a text with a push's refs and commits. At most 64 KiB.
         #[prost(bytes = "vec", tag = "10")]
         pub content: ::prost::alloc::vec::Vec<u8>,
     }

@@ -2308,6 +2308,9 @@ pub struct CreateTaskRequest {
     /// The IDs of outermost tasks of the same User, running or ended, whose marks it starts with. At most 1 000.
     #[prost(string, repeated, tag = "8")]
     pub resumes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The response also has `endpoints` without models or tools.
+    #[prost(bool, tag = "9")]
+    pub lists_all_endpoints: bool,
 }
 impl ::prost::Name for CreateTaskRequest {
     const NAME: &'static str = "CreateTaskRequest";
@@ -2327,7 +2330,8 @@ pub struct CreateTaskResponse {
     /// A bearer token that is valid until the task ends. It can't be shown again.
     #[prost(string, tag = "2")]
     pub access_token: ::prost::alloc::string::String,
-    /// Where the token reaches models and MCP tools, for at most 100 Services.
+    /// Where the token reaches models and MCP tools, for at most 100 Services. With `listsAllEndpoints`, up to 100 egress Services and 100
+    /// others follow.
     #[prost(message, repeated, tag = "10")]
     pub endpoints: ::prost::alloc::vec::Vec<TaskEndpoint>,
 }
@@ -2386,7 +2390,7 @@ impl ::prost::Name for Task {
         "/octelium.control.v1.Task".into()
     }
 }
-/// A public Service with models or MCP tools that a task might be allowed to call.
+/// A public Service that a task might be allowed to call.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TaskEndpoint {
     /// Its full name.
@@ -2401,6 +2405,9 @@ pub struct TaskEndpoint {
     /// The path of its MCP endpoint, if it has one.
     #[prost(string, tag = "4")]
     pub mcp_path: ::prost::alloc::string::String,
+    /// The hosts of its `egress`. A request names one in `X-Octelium-Egress`.
+    #[prost(string, repeated, tag = "5")]
+    pub egress: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for TaskEndpoint {
     const NAME: &'static str = "TaskEndpoint";
@@ -2519,6 +2526,9 @@ pub struct TaskReport {
     /// Its page in the portal, or in the console for another User's task or where people can't log in. Empty without either.
     #[prost(string, tag = "12")]
     pub url: ::prost::alloc::string::String,
+    /// The hosts of `egress` Services that it has asked for, by name. At most 200.
+    #[prost(message, repeated, tag = "13")]
+    pub hosts: ::prost::alloc::vec::Vec<TaskHost>,
 }
 impl ::prost::Name for TaskReport {
     const NAME: &'static str = "TaskReport";
@@ -2528,6 +2538,29 @@ impl ::prost::Name for TaskReport {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.TaskReport".into()
+    }
+}
+/// The requests of a task and its descendants for one host of an `egress` Service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TaskHost {
+    /// Such as `github.com`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Those that the gateway has let through.
+    #[prost(uint64, tag = "2")]
+    pub requests: u64,
+    /// Those that it has refused.
+    #[prost(uint64, tag = "3")]
+    pub refusals: u64,
+}
+impl ::prost::Name for TaskHost {
+    const NAME: &'static str = "TaskHost";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.TaskHost".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.TaskHost".into()
     }
 }
 /// One request of a task or of a descendant.
@@ -2550,7 +2583,7 @@ pub struct TaskStep {
     /// The full name of its Service. Empty for a start.
     #[prost(string, tag = "5")]
     pub service: ::prost::alloc::string::String,
-    /// The model, the tool, the started task, the MCP method, or else the HTTP method and path.
+    /// The model, the tool, the started task, the MCP method, or else the HTTP method and path, with the host of an `egress` Service.
     #[prost(string, tag = "6")]
     pub name: ::prost::alloc::string::String,
     /// What became of it.

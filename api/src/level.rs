@@ -57,8 +57,10 @@ impl Level {
     pub const IMPORTS: Self = Self(23);
     /// More of the short form, such as open routes and lists of upstreams, and edits and compression of responses.
     pub const APPLICATIONS: Self = Self(24);
+    /// Egress Services, and approvals of git's pushes.
+    pub const AGENTS: Self = Self(25);
     /// This program's level.
-    pub const CURRENT: Self = Self::APPLICATIONS;
+    pub const CURRENT: Self = Self::AGENTS;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

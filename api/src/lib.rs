@@ -2,6 +2,7 @@
 
 pub mod allow;
 pub mod amount;
+pub mod approval;
 pub mod archive;
 pub mod backoff;
 pub mod budget;

@@ -5,6 +5,7 @@
 
 pub(crate) mod credential;
 mod defaults;
+pub mod egress;
 pub mod mounts;
 mod plugins;
 pub mod rate_limit;
@@ -29,7 +30,10 @@ use crate::{
 
 /// Whether a Service is written in the short form, which is public and has defaults of its own.
 pub fn is_short(spec: &Spec) -> bool {
-    !upstream::of(spec).is_empty() || !spec.routes.is_empty() || (spec.mode == 0 && has_block_with_allow(spec))
+    !upstream::of(spec).is_empty()
+        || !spec.routes.is_empty()
+        || !spec.egress.is_empty()
+        || (spec.mode == 0 && has_block_with_allow(spec))
 }
 
 fn has_block_with_allow(spec: &Spec) -> bool {
@@ -107,12 +111,16 @@ pub fn is_field(name: &str) -> bool {
     allow::is_field(name) || require::is_field(name)
 }
 
-/// Writes out `upstream`, `routes` and the defaults of a short Service.
+/// Writes out `upstream`, `routes`, `egress` and the defaults of a short Service.
 fn with_upstreams(written: &Spec) -> Spec {
     let mode = mode(written);
     let mut long = Spec { mode: mode.into(), is_public: true, routes: Vec::new(), ..written.clone() };
     long.upstream.clear();
     long.upstreams.clear();
+    if !written.egress.is_empty() {
+        egress::expand(written, &mut long);
+        return long;
+    }
 
     let config = long.config.get_or_insert_default();
     let is_http = !matches!(mode, Mode::Llm | Mode::Mcp);
@@ -161,6 +169,18 @@ fn expand_block(mode: Mode, config: &mut Config) {
     config.r#type = Some(Type::Http(http));
 }
 
+/// Whether short fields add children to `spec.config`, each of which repeats its faults.
+pub fn adds_children(written: &Spec) -> bool {
+    !written.routes.is_empty() || !written.egress.is_empty()
+}
+
+/// For a path in a configuration that follows the written ones: its position among those added, and the rest of the path.
+fn added_config<'p>(written: &Spec, path: &'p str) -> Option<(usize, &'p str)> {
+    let (index, rest) = path.strip_prefix("spec.dynamicConfig.configs[")?.split_once(']')?;
+    let named = written.dynamic_config.as_ref().map_or(0, |dynamic| dynamic.configs.len());
+    Some((index.parse::<usize>().ok()?.checked_sub(named)?, rest))
+}
+
 /// Gives a path of the long form as it was written.
 pub fn written_path(mode: Mode, path: &str) -> String {
     match mode {
@@ -176,7 +196,9 @@ pub fn as_written(spec: &Spec, violations: &mut [Violation]) {
         let own = path.strip_prefix("spec.config").filter(|_| !upstream::of(spec).is_empty());
         let short = match own.and_then(upstream::written_member) {
             Some(member) => Some(format!("spec{member}")),
-            None => routes::written_path(spec, path).or_else(|| llm::providers::written_path(spec, path)),
+            None => routes::written_path(spec, path)
+                .or_else(|| egress::written_path(spec, path))
+                .or_else(|| llm::providers::written_path(spec, path)),
         };
         let long = short.as_ref().unwrap_or(path);
         let of_field = credential::written_path(spec, long).or_else(|| rate_limit::written_path(spec, long));

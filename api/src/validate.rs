@@ -138,8 +138,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 subrequests::check(&expanded, &mut report);
                 timeouts::check_targets(&expanded, &mut report);
                 crate::long_form::as_written(spec, &mut report.list[earlier..]);
-                if !spec.routes.is_empty() {
-                    // Each route has inherited the faults of `spec.config`.
+                if crate::long_form::adds_children(spec) {
                     let mut seen = std::collections::HashSet::new();
                     report.list.retain(|violation| seen.insert(violation.to_string()));
                 }

@@ -244,6 +244,19 @@ fn client_config(settings: &Settings) -> anyhow::Result<ClientConfig> {
     Ok(ClientConfig::builder().with_root_certificates(roots(settings)?).with_no_client_auth())
 }
 
+/// TLS to the cluster's Services, which may have a public CA's certificates where the API doesn't.
+///
+/// # Errors
+/// If the trusted certificates can't be read.
+pub fn for_services(settings: &Settings) -> anyhow::Result<TlsConnector> {
+    if settings.insecure || settings.ca_file.is_none() {
+        return Ok(Arc::new(client_config(settings)?).into());
+    }
+    let mut roots = roots(settings)?;
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+}
+
 /// Fails if the API would present the PEM `chain`, and this program would then reject it.
 ///
 /// # Errors

@@ -355,7 +355,8 @@ fn served_by(spec: &core::service::Spec) -> String {
         return users.iter().map(|user| format!("via {user}")).collect::<Vec<_>>().join(",");
     }
 
-    match long_form::upstream::urls(spec).as_slice() {
+    let all = if spec.egress.is_empty() { long_form::upstream::urls(spec) } else { spec.egress.clone() };
+    match all.as_slice() {
         [first, more @ ..] if !more.is_empty() => format!("{first} and {} more", more.len()),
         one => one.concat(),
     }

@@ -24,6 +24,9 @@ octeliumctl create service wiki --web --upstream http://localhost:3000 --allow-g
 octeliumctl create service site --upstream http://localhost:3000 --route /api=http://localhost:8000 --allow-group developers
 # Two upstreams with their credential, a rate limit, and a webhook that needs no log-in
 octeliumctl create service cart --upstream http://localhost:8000 --upstream http://localhost:8001 --secret-file token.txt --rate-limit 100/minute --open-route /hook --allow-everyone
+# For `run --sandbox`: GitHub with your token, and read-only registries
+octeliumctl create service code --egress github --secret-file token.txt --allow-everyone
+octeliumctl create service packages --egress npm,pip,cargo,go --allow-everyone
 octeliumctl create route /admin --service site --allow-group ops
 # MCP servers
 octeliumctl create service agents --mcp-server files=http://localhost:9000/mcp --allow-group developers
@@ -48,6 +51,7 @@ octeliumctl create member lea --team payments --role viewer
 octeliumctl set service orders --upstream http://localhost:8000/v2
 # Add to a list
 octeliumctl set service orders allow-group+=ops
+octeliumctl set service packages egress+=docs.example.org
 # Any other field, by its path
 octeliumctl set service orders metadata.labels.team=shop
 octeliumctl set route /admin --service site --rate-limit 10/minute
@@ -129,6 +133,8 @@ octeliumctl mcp pin tools --as ai-agent > pins.yaml
 octeliumctl mcp serve --config mcp.json &
 # An agent with $5, two hours, and only some tools
 octeliumctl run --name fix-4711 --budget 5 --for 2h --service ai --service tools --tool 'github_get_*' -- claude
+# One that holds no secret, and reaches only these Services
+octeliumctl run --sandbox --budget 5 --service ai --service code --service packages -- claude
 # A new task's token
 TOKEN=$(octeliumctl token --name review --budget 1 --for 30m --service ai)
 octeliumctl get tasks

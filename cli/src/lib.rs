@@ -64,6 +64,7 @@ pub(crate) struct UsageError(pub String);
 
 /// Runs `octeliumctl`.
 pub fn octeliumctl() -> ExitCode {
+    octelium_sandbox::init(output::warning, output::error);
     // If a shell asks for completions, this prints them and exits.
     CompleteEnv::with_factory(|| nouns::for_completion(commands::Arguments::command())).complete();
     finish(run(commands::run(commands::parse())))

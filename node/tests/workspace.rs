@@ -19,12 +19,13 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 36] = [
+const ROOMS: [(&str, &[&str]); 38] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog", "wire"]),
     ("api/catalog", &[]),
     ("api/files", &["api"]),
+    ("api/git", &[]),
     ("api/guard", &["llm"]),
     ("api/http", &[]),
     ("api/json", &[]),
@@ -34,6 +35,7 @@ const ROOMS: [(&str, &[&str]); 36] = [
     ("api/openapi", &[]),
     ("api/platform", &[]),
     ("api/routes", &["api"]),
+    ("api/sandbox", &["platform"]),
     ("api/translate", &["llm"]),
     ("api/tunnel", &["platform"]),
     ("api/wire", &[]),
@@ -48,6 +50,7 @@ const ROOMS: [(&str, &[&str]); 36] = [
             "consensus",
             "control",
             "files",
+            "git",
             "guard",
             "http",
             "http1",
@@ -68,7 +71,7 @@ const ROOMS: [(&str, &[&str]); 36] = [
             "tunnel",
         ],
     ),
-    ("cli", &["api", "files", "llm", "mcp", "nouns", "openapi", "platform", "routes", "tunnel"]),
+    ("cli", &["api", "files", "llm", "mcp", "nouns", "openapi", "platform", "routes", "sandbox", "tunnel"]),
     ("consensus", &["api", "platform"]),
     ("k8s", &["api", "consensus", "control", "routes"]),
     (
@@ -112,6 +115,7 @@ const ROOMS: [(&str, &[&str]); 36] = [
             "actors",
             "api",
             "consensus",
+            "git",
             "guard",
             "http",
             "http1",

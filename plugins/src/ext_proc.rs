@@ -160,6 +160,7 @@ impl PluginType for ExtProc {
             shadows: false,
             marks: false,
             mark_rules: false,
+            git_fetch: false,
             ..Reads::ALL
         }
     }

@@ -42,6 +42,8 @@ reads! {
     annotations,
     /// `ctx.request.openapi`.
     operation,
+    /// Whether the request is a fetch of git, by its head. The gateway must then check that its body is one.
+    git_fetch,
     /// `ctx.session`.
     session,
     /// `ctx.session.status.task`.

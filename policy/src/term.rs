@@ -17,6 +17,9 @@ pub trait ServiceView {
     /// Its policies.
     fn policies(&self) -> &[Arc<Policy>];
 
+    /// Whether it has `egress`. The gateway then checks that the body of each fetch of git is one.
+    fn has_egress(&self) -> bool;
+
     /// Whether the field admits those whom it lists to this model.
     fn opens(&self, field: &str, model: &str) -> bool;
 
@@ -38,8 +41,10 @@ pub(crate) enum Term {
     ClosesModel(Box<str>),
     /// A [grant](Policy::into_grant) of the caller or the Service allows the request.
     Granted,
-    /// The request may change something.
+    /// The request may change something. At a Service with `egress`, a fetch of git doesn't.
     Writes,
+    /// The same, with that exception at every Service.
+    WritesUnlessFetch,
     /// The request isn't to the control API.
     OutsideApi,
     /// A requirement's `when`, which holds if it can't be evaluated.
@@ -54,6 +59,7 @@ impl Term {
             Self::OpensModel(_) => request,
             Self::ClosesModel(_) | Self::Granted => Reads { user: true, groups: true, ..request },
             Self::Writes => Reads { headers: true, query: true, annotations: true, ..request },
+            Self::WritesUnlessFetch => Reads { git_fetch: true, ..Self::Writes.reads() },
             Self::OutsideApi | Self::When(_) => Reads::default(),
         }
     }
@@ -67,7 +73,10 @@ impl Term {
                 model(input, budget)?.map_or(Ok(false), |it| service()?.closes(field, &it, input.ctx))
             }
             Self::Granted => is_granted(service()?, input, budget),
-            Self::Writes => request::writes(input, budget),
+            Self::Writes if !service().is_ok_and(ServiceView::has_egress) => request::writes(input, budget),
+            Self::Writes | Self::WritesUnlessFetch => {
+                Ok(request::writes(input, budget)? && !request::is_git_fetch(input, budget)?)
+            }
             Self::OutsideApi => request::is_to_api(input, budget).map(|is_to_api| !is_to_api),
             Self::When(expr) => request::applies(expr, true, input, budget),
         }

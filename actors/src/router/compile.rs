@@ -70,8 +70,8 @@ pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>>
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);
     long_form::as_written(written, &mut violations);
-    if !written.routes.is_empty() {
-        // Each route has inherited the faults of `spec.config`, which come first.
+    if long_form::adds_children(written) {
+        // The faults of `spec.config` come first.
         let mut seen = std::collections::HashSet::new();
         violations.retain(|violation| seen.insert(violation.path.clone()));
     }
@@ -201,6 +201,7 @@ fn route_with(
         confinement,
         fqdn: octelium_api::name::hosts(name, domain).public_fqdn.into(),
         hostnames: spec.hostnames.iter().map(|hostname| hostname.as_str().into()).collect(),
+        egress: spec.egress.iter().map(|host| host.as_str().into()).collect(),
         is_public: spec.is_public,
         is_disabled: spec.is_disabled || team.is_some_and(|team| team.is_locked),
         is_transparent: spec.route.is_some(),

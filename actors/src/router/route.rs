@@ -50,6 +50,8 @@ pub struct Route {
     pub routing: Option<Box<Routing>>,
     /// Set if some of its paths need no log-in.
     pub anonymous: Option<Box<AnonymousRoutes>>,
+    /// The hosts of its `egress`.
+    pub egress: Box<[Arc<str>]>,
     /// Set if it belongs to a team.
     pub confinement: Option<Arc<Confinement>>,
     /// Its public host name.
@@ -147,6 +149,23 @@ impl Route {
             Some(reason) => Err(Rejection::new(Code::ServiceInvalid, &**reason)),
             None => Ok(()),
         }
+    }
+
+    /// Checks the host of `egress` that a request is for.
+    ///
+    /// # Errors
+    /// If the Service doesn't list it, or lists hosts and the request is for none.
+    #[inline]
+    pub fn check_egress(&self, host: Option<&str>) -> Result<(), Rejection> {
+        match host.map_or(self.egress.is_empty(), |host| self.lists_egress(host)) {
+            true => Ok(()),
+            false => Err(Rejection::new(Code::EgressHostUnlisted, "the host isn't in `spec.egress`")),
+        }
+    }
+
+    /// Whether this is a host of its `egress`.
+    pub fn lists_egress(&self, host: &str) -> bool {
+        self.egress.iter().any(|listed| **listed == *host)
     }
 
     #[cold]

@@ -145,7 +145,9 @@ impl Principal {
     /// Why it may lack a role that manifests give its User, and what to do.
     pub fn why_no_roles(&self) -> Option<String> {
         if self.is_task {
-            return Some("the token is a task's, so it administers nothing; use your own log-in".to_owned());
+            return Some(
+                "the token is a task's, so it administers nothing; ask the person who started the task".to_owned(),
+            );
         }
         if self.is_imported {
             return Some("the key was imported, so it administers nothing; log in instead".to_owned());

@@ -233,6 +233,8 @@ impl Check<'_> {
             }
         }
         long_form::as_written(written, &mut self.found[earlier..]);
+        // The hosts of `egress` may share an upstream or a Secret.
+        self.found.dedup_by(|one, other| one.path == other.path && one.message == other.message);
     }
 
     fn upstreams(&mut self, path: &str, config: &Config) {

@@ -41,6 +41,8 @@ codes! {
     PathInvalid = "PATH_INVALID", BAD_REQUEST,
     /// No Service has this host name.
     HostUnknown = "HOST_UNKNOWN", NOT_FOUND,
+    /// The Service doesn't list this host. Its owner can add it to `spec.egress`.
+    EgressHostUnlisted = "EGRESS_HOST_UNLISTED", FORBIDDEN,
     /// No route matches this request.
     RouteUnknown = "ROUTE_UNKNOWN", NOT_FOUND,
     /// The route or its backend is invalid. The status of its Kubernetes object says why.

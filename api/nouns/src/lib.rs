@@ -7,6 +7,7 @@ mod allow;
 mod budget;
 mod credential;
 mod draft;
+mod egress;
 mod field;
 mod identity_provider;
 mod json;
@@ -29,6 +30,7 @@ pub use self::{
     budget::BUDGET,
     credential::CREDENTIAL,
     draft::{Context, Draft},
+    egress::preset_of,
     field::{Field, Input, Type},
     identity_provider::IDENTITY_PROVIDER,
     key::KEY,

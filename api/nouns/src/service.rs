@@ -8,22 +8,22 @@ use octelium_api::{
 use serde_json::{Value, json};
 
 use crate::{
-    Draft, Error, Field, Noun, Type, allow,
+    Draft, Error, Field, Noun, Type, allow, egress,
     field::{self, DESCRIPTION, POLICIES},
     json, route, server, upstream_auth,
 };
 
 const LONG_URL: &str = "spec.config.upstream.url";
 
-/// An API, a web application or MCP servers.
+/// An API, a web application, MCP servers, or hosts for sandboxes.
 pub static SERVICE: Noun = Noun {
-    one_of: &["upstream", "route", "mcp-server"],
+    one_of: &["upstream", "route", "mcp-server", "egress"],
     finish,
     ..Noun::new(
         "service",
         "Service",
         Kind::Service,
-        &[&DESTINATION, &allow::OF_SERVICE, &upstream_auth::FIELDS, &OPTIONS],
+        &[&DESTINATION, &egress::FIELDS, &allow::OF_SERVICE, &upstream_auth::FIELDS, &OPTIONS],
     )
 };
 
@@ -166,7 +166,8 @@ fn write_upstream(draft: &mut Draft, field: &Field, urls: &[String]) -> Result<(
 fn read_mode(draft: &Draft, field: &Field) -> Option<Vec<String>> {
     let mode = field::word(json::text(draft.at("spec.mode")));
     let has_block = draft.at("spec.config.llm").is_object() || draft.at("spec.config.mcp").is_object();
-    let applies = matches!(mode.as_str(), "" | "http" | "web" | "mcp") && !has_block;
+    let applies =
+        matches!(mode.as_str(), "" | "http" | "web" | "mcp") && !has_block && draft.at("spec.egress").is_null();
     applies.then(|| json::texts(&json!(mode == field.name)))
 }
 
@@ -203,6 +204,7 @@ fn finish(draft: &mut Draft) -> Result<(), Error> {
     if draft.changes_any(&allow::NAMES) && json::has_only(draft.at("spec.allow"), &[]) {
         draft.warn("", "the Service's `allow` now lists nobody".to_owned());
     }
+    egress::prepare_credential(draft)?;
     upstream_auth::finish(draft)
 }
 

@@ -18,6 +18,7 @@ use rustix::{
     process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process_group, setrlimit},
 };
 use tempfile::TempDir;
+pub use tokio::net::UnixListener;
 use tokio::{
     net::UnixStream,
     signal::unix::{SignalKind, signal},

@@ -63,6 +63,18 @@ pub async fn connect_unix(_: &Path) -> io::Result<tokio::io::Empty> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "Unix sockets aren't supported on Windows"))
 }
 
+pub enum UnixListener {}
+
+impl UnixListener {
+    pub fn bind(_: &Path) -> io::Result<Self> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub async fn accept(&self) -> io::Result<(tokio::io::Empty, ())> {
+        match *self {}
+    }
+}
+
 pub fn editor_command(editor: &str, file: &Path) -> Command {
     let quote = if Path::new(editor).is_file() { "\"" } else { "" };
     let mut shell = Command::new("cmd");

@@ -28,7 +28,7 @@ pub(crate) fn is_long(spec: &Spec) -> bool {
 
 pub(super) fn expand(written: &Spec, long: &mut Cow<'_, Spec>) {
     let Some(short) = written.upstream_auth.clone() else { return };
-    let auth = Some(Auth { r#type: Some(auth_type(short)) });
+    let auth = Some(block(short));
 
     let long = long.to_mut();
     long.upstream_auth = None;
@@ -38,6 +38,10 @@ pub(super) fn expand(written: &Spec, long: &mut Cow<'_, Spec>) {
         Type::Mcp(block) => block.auth = auth,
         _ => {}
     }
+}
+
+pub(super) fn block(short: UpstreamAuth) -> Auth {
+    Auth { r#type: Some(auth_type(short)) }
 }
 
 fn auth_type(UpstreamAuth { from_secret, header, username }: UpstreamAuth) -> auth::Type {
@@ -54,7 +58,13 @@ fn auth_type(UpstreamAuth { from_secret, header, username }: UpstreamAuth) -> au
 
 /// The written field from which a path in that block stems.
 pub(super) fn written_path(written: &Spec, path: &str) -> Option<String> {
-    let rest = path.strip_prefix("spec.config.http.auth").filter(|_| written.upstream_auth.is_some())?;
+    let member = path.strip_prefix("spec.config").filter(|_| written.upstream_auth.is_some())?;
+    Some(format!("spec{}", written_member(member)?))
+}
+
+/// Such as `.upstreamAuth.header`, for the member of a configuration that was made of it.
+pub(super) fn written_member(member: &str) -> Option<String> {
+    let rest = member.strip_prefix(".http.auth")?;
     let member = [".fromSecret", ".header", ".username"].into_iter().find(|member| rest.ends_with(member));
-    Some(format!("spec.upstreamAuth{}", member.unwrap_or_default()))
+    Some(format!(".upstreamAuth{}", member.unwrap_or_default()))
 }

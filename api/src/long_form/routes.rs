@@ -132,7 +132,7 @@ pub(super) fn expand(written: &Spec, long: &mut Spec) {
     }
 }
 
-fn choose(name: &str, condition: condition::Type) -> Rule {
+pub(super) fn choose(name: &str, condition: condition::Type) -> Rule {
     Rule {
         condition: Some(Condition { r#type: Some(condition) }),
         r#type: Some(rule::Type::ConfigName(name.to_owned())),
@@ -152,9 +152,7 @@ fn not_found() -> Config {
 /// The written field from which a path in a route's configuration stems.
 pub(super) fn written_path(written: &Spec, path: &str) -> Option<String> {
     with_upstream(written).next()?;
-    let (index, rest) = path.strip_prefix("spec.dynamicConfig.configs[")?.split_once(']')?;
-    let named = written.dynamic_config.as_ref().map_or(0, |dynamic| dynamic.configs.len());
-    let index = index.parse::<usize>().ok()?.checked_sub(named)?;
+    let (index, rest) = super::added_config(written, path)?;
     Some(match (with_upstream(written).nth(index), rest) {
         (None, _) => "spec.routes".to_owned(),
         (Some((index, _)), "" | ".name") => format!("spec.routes[{index}]"),

@@ -41,7 +41,11 @@ pub(super) fn wrong_shape(field: &FieldDescriptor, node: &Node<'_>) -> Option<&'
             "expected one URL, like `upstream: http://10.0.0.5:8080`, or a list of them"
         }
         "Spec.rateLimit" | "Spec.PathRoute.rateLimit" if !is_text() => crate::long_form::rate_limit::EXPECTED,
-        "Spec.upstreamAuth" if !is_mapping => {
+        "Spec.egress" if !is_list => "expected a list of hosts in brackets, like `[github.com, api.github.com]`",
+        "Spec.EgressOverride.upstream" if !is_text() => {
+            "expected one URL, like `upstream: https://mirror.example.com/npm`"
+        }
+        "Spec.upstreamAuth" | "Spec.EgressOverride.upstreamAuth" if !is_mapping => {
             "expected the name of a Secret, like `upstreamAuth: {fromSecret: api-key}`"
         }
         "Spec.routes" if !is_list => "expected a list, like `[{path: /api, upstream: \"http://10.0.0.5:8080\"}]`",

@@ -11,14 +11,17 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     if !spec.hostnames.is_empty() && !spec.is_public {
         report.add("spec.hostnames", "needs `isPublic: true`");
     }
-    if !report.count("spec.hostnames", spec.hostnames.len(), HOSTNAMES_MAX) {
-        return;
+    if report.count("spec.hostnames", spec.hostnames.len(), HOSTNAMES_MAX) {
+        check_names("spec.hostnames", &spec.hostnames, report);
     }
-    for (index, name) in spec.hostnames.iter().enumerate() {
-        let path = format!("spec.hostnames[{index}]");
+}
+
+pub(super) fn check_names(field: &str, names: &[String], report: &mut Report) {
+    for (index, name) in names.iter().enumerate() {
+        let path = format!("{field}[{index}]");
         if let Err(message) = check_name(name) {
             report.add(&path, message);
-        } else if spec.hostnames[..index].contains(name) {
+        } else if names[..index].contains(name) {
             report.add(&path, format!("`{name}` is given twice"));
         }
     }

@@ -51,10 +51,15 @@ pub(super) fn list(path: &str, requirements: &[Requirement], count_max: usize, r
     }
 }
 
-fn check(path: &str, Requirement { when, marked, mark, approval, read_only }: &Requirement, report: &mut Report) {
+fn check(
+    path: &str,
+    Requirement { when, marked, mark, approval, read_only, writes }: &Requirement,
+    report: &mut Report,
+) {
     match (read_only, !mark.is_empty() || approval.is_some()) {
         (false, false) => report.add(path, "requires nothing; give it `mark`, `approval: {}` or `readOnly: true`"),
         (true, true) => report.add(&format!("{path}.readOnly"), "needs an entry of its own in `require`"),
+        (true, false) if *writes => report.add(&format!("{path}.writes"), "is only for a `mark` or an `approval`"),
         _ => {}
     }
 

@@ -1,6 +1,7 @@
-//! `upstream` and `routes` as they are written, and the long fields that can't stand beside them.
+//! `upstream`, `routes` and `egress` as they are written, and the long fields that can't stand beside them.
 
 mod anonymous;
+mod egress;
 mod settings;
 
 use std::collections::{BTreeSet, HashSet};
@@ -25,6 +26,7 @@ const SCHEMES: [&str; 7] = ["http", "https", "ws", "wss", "h2c", "grpc", "grpcs"
 pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
     let earlier = report.list.len();
     settings::check(spec, report);
+    egress::check(spec, report);
     if upstream::of(spec).is_empty() && spec.routes.is_empty() {
         return report.list.len() == earlier;
     }
@@ -90,17 +92,20 @@ fn rules(spec: &Spec) -> Option<&'static str> {
     spec.dynamic_config.as_ref()?.rules.first().map(|_| "spec.dynamicConfig.rules")
 }
 
-fn conflicts(short: &str, long: [Option<&str>; 3], report: &mut Report) {
+fn conflicts<const N: usize>(short: &str, long: [Option<&str>; N], report: &mut Report) {
     for long in long.into_iter().flatten() {
         report.add(short, format!("can't be combined with `{long}`, which also says where requests go; keep one"));
     }
 }
 
+fn has_base_path(text: &str) -> bool {
+    !matches!(upstream::split(&upstream::url(text)).1, "" | "/")
+}
+
 fn own_upstream(spec: &Spec, report: &mut Report) {
     check_urls(spec, "spec.upstream", &spec.upstream, &spec.upstreams, report);
-    let has_base_path =
-        upstream::of(spec).iter().any(|text| !matches!(upstream::split(&upstream::url(text)).1, "" | "/"));
-    conflicts("spec.upstream", [long_upstream(spec), response(spec), rewrite(spec).filter(|_| has_base_path)], report);
+    let is_mounted = upstream::of(spec).iter().any(|text| has_base_path(text));
+    conflicts("spec.upstream", [long_upstream(spec), response(spec), rewrite(spec).filter(|_| is_mounted)], report);
 }
 
 /// Checks the `upstream` at `field`, which is either `one` or a `list`.

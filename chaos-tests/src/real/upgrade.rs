@@ -24,6 +24,7 @@ const AFTER_0_5: [&str; (Level::CURRENT.0 - Level::TASKS.0) as usize] = [
     include_str!("upgrade/capacity.yaml"),
     include_str!("upgrade/imports.yaml"),
     include_str!("upgrade/applications.yaml"),
+    include_str!("upgrade/egress.yaml"),
 ];
 
 /// What an upgrade can begin with.

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use clap::Subcommand;
 use octelium_api::{
+    approval::is_push,
     manifest,
     user::{
         Approval, DecideApprovalRequest, GetApprovalRequest, ListApprovalRequest,
@@ -246,6 +247,7 @@ fn text(text: &str) -> String {
 fn cells(approval: &Approval) -> Vec<String> {
     let (call, now) = (approval.call.clone().unwrap_or_default(), SystemTime::now());
     let what = match call.mcp_name.as_str() {
+        _ if is_push(&call) => format!("{}: {}", call.operation, call.summary),
         "" => format!("{}{} {}", call.mcp_method, call.method, call.target),
         name => name.to_owned(),
     };

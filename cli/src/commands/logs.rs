@@ -353,7 +353,12 @@ fn line(record: &Value, shows_id: bool) -> String {
         format!("{:>7}", time::latency(took)),
         text(common["serviceRef"].get("name").unwrap_or(&record["host"])),
         text(&common["userRef"]["name"]),
-        format!("{} {}", text(&http["request"]["method"]), text(&http["request"]["uri"])),
+        format!(
+            "{} {}{}",
+            text(&http["request"]["method"]),
+            record["egress"].as_str().unwrap_or_default(),
+            text(&http["request"]["uri"])
+        ),
     ];
     let relation = if record["task"]["start"].is_object() { "starts" } else { "in" };
     cells.extend(record["task"].get("name").map(|name| format!("{relation} task {}", text(name))));

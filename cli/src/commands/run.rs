@@ -1,26 +1,31 @@
 //! `run`: runs a command as a task, and ends the task when the command exits.
 //!
 //! `endpoints.rs` chooses the URLs, `environment.rs` and `trust.rs` set the variables, and `agents.rs` adds what a known
-//! agent doesn't read from them. `resume.rs` finds the tasks whose marks it inherits.
+//! agent doesn't read from them. `resume.rs` finds the tasks whose marks it inherits. `sandbox.rs` confines the command,
+//! and `relay.rs` is then its only way out.
 
 mod agents;
+mod credentials;
 mod endpoints;
 mod environment;
+mod relay;
 mod resume;
+mod sandbox;
 mod subscription;
 mod trust;
 
 use std::{ffi::OsString, io::ErrorKind, path::Path, time::Duration};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use octelium_api::{
     control::{CreateTaskResponse, Task},
     name,
 };
 use octelium_platform::SignalRelay;
+use tempfile::TempDir;
 use tokio::{process::Command, time::timeout};
 
-use self::endpoints::Endpoints;
+use self::{endpoints::Endpoints, relay::Refused};
 use super::{
     logs::is_unknown_field,
     task::{self, Limits},
@@ -37,6 +42,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit codes of shells.
 const CANNOT_RUN: i32 = 126;
 const NOT_FOUND: i32 = 127;
+const TEMPORARY_PREFIX: &str = "octelium-task-";
 
 /// What to run, and within which limits.
 #[derive(Debug, clap::Args)]
@@ -50,6 +56,8 @@ pub struct Arguments {
     /// Let `claude` or `codex` keep its own log-in, for a provider with `fromCaller`
     #[arg(long)]
     subscription: bool,
+    #[command(flatten)]
+    confinement: sandbox::Flags,
     /// The program and its arguments
     // Without `--`, a limit after the program's name would silently be the program's argument.
     #[arg(last = true, required = true, value_name = "COMMAND")]
@@ -64,6 +72,10 @@ impl Arguments {
     fn program_name(&self) -> &str {
         self.program().file_stem().and_then(|name| name.to_str()).unwrap_or_default()
     }
+
+    fn is_known_agent(&self) -> bool {
+        matches!(self.program_name(), "claude" | "codex")
+    }
 }
 
 /// Returns the command's exit code.
@@ -71,12 +83,17 @@ impl Arguments {
 /// # Errors
 /// If the task can't be started or prepared.
 pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<i32> {
-    if arguments.subscription && !matches!(arguments.program_name(), "claude" | "codex") {
+    if arguments.subscription && !arguments.is_known_agent() {
         return Err(UsageError("--subscription: the command itself must be `claude` or `codex`".into()).into());
     }
+    let sandbox = sandbox::prepare(cluster, arguments)?;
+
     let default_name = Some(arguments.program_name()).filter(|program| name::is_plain(program)).unwrap_or_default();
     let earlier = Box::pin(resume::earlier_tasks(cluster, arguments)).await?;
-    let started = match arguments.limits.resume(cluster, default_name, &earlier).await {
+    let started = match arguments.limits.resume(cluster, default_name, &earlier, sandbox.is_some()).await {
+        Err(error) if is_unknown_field(&error) && sandbox.is_some() => {
+            bail!("--sandbox: the gateway is too old for it; upgrade its nodes")
+        }
         // A node of 0.5.0 refuses `resumes`, which `tell_marks` reports.
         Err(error) if is_unknown_field(&error) => arguments.limits.start(cluster, default_name).await?,
         started => started?,
@@ -87,16 +104,20 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         output::warning(&format!("cannot note this run, so resume it with `--resume {id}`: {error:#}"));
     }
 
-    let code = match tell_marks(arguments, task, &earlier) {
-        Ok(()) => Box::pin(execute(cluster, arguments, &started)).await,
-        Err(error) => Err(error),
+    let outcome = match (tell_marks(arguments, task, &earlier), sandbox) {
+        (Ok(()), Some(sandbox)) => Box::pin(sandbox::execute(sandbox, cluster, arguments, &started)).await,
+        (Ok(()), None) => Box::pin(execute(cluster, arguments, &started)).await.map(|code| (code, Refused::default())),
+        (Err(error), _) => Err(error),
     };
     if let Err(error) = Box::pin(finish(cluster, id, &started.access_token)).await {
         output::warning(&format!(
             "the task may last until its time is over; run `octeliumctl delete task {id}`: {error:#}"
         ));
     }
-    code
+
+    let (code, refused) = outcome?;
+    Box::pin(task::tell_refused(cluster, task, &refused.hosts, refused.others)).await;
+    Ok(code)
 }
 
 /// Fails if `--resume` has had no effect.
@@ -111,10 +132,13 @@ fn tell_marks(arguments: &Arguments, task: &Task, earlier: &[String]) -> anyhow:
     Ok(())
 }
 
+/// It must hold no secret, since it stays if this process is killed.
+fn temporary_directory() -> anyhow::Result<TempDir> {
+    octelium_platform::private_temporary_directory(TEMPORARY_PREFIX).context("cannot make a temporary directory")
+}
+
 async fn execute(cluster: &Cluster, arguments: &Arguments, started: &CreateTaskResponse) -> anyhow::Result<i32> {
-    // It has no secret, since it stays if this process is killed.
-    let home = octelium_platform::private_temporary_directory("octelium-task-")
-        .context("cannot make a temporary directory")?;
+    let home = temporary_directory()?;
     let endpoints = Endpoints::of(&started.endpoints, &arguments.limits, cluster.settings())?;
     // The agent would call its provider directly.
     ensure!(
@@ -128,20 +152,11 @@ async fn execute(cluster: &Cluster, arguments: &Arguments, started: &CreateTaskR
     if let Some(ca_file) = &cluster.settings().ca_file {
         trust::add(&mut command, ca_file, home.path())?;
     }
-    let model = arguments.limits.only_model();
-    match arguments.program_name() {
-        "claude" => {
-            agents::claude_code(&mut command, &endpoints, model, home.path(), &started.access_token)?;
-            if arguments.subscription {
-                subscription::keep_claude_login(&mut command, &started.access_token)?;
-            }
-        }
-        "codex" => agents::codex(&mut command, &endpoints, model, arguments.subscription).await?,
-        _ => {}
-    }
+    agents::add_arguments(&mut command, arguments, &endpoints, home.path(), &started.access_token).await?;
+    credentials::tell_reachable(cluster, &command);
 
     let signals = SignalRelay::new()?;
-    let mut child = match Command::from(command).args(&arguments.words[1..]).spawn() {
+    let mut child = match Command::from(command).spawn() {
         Ok(child) => child,
         Err(error) => {
             output::error(&format!("cannot run {}: {error}", arguments.program().display()));

@@ -1,5 +1,6 @@
 //! Lists, describes and ends tasks.
 
+mod hosts;
 mod limits;
 
 use std::time::SystemTime;
@@ -11,6 +12,7 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
+pub(crate) use self::hosts::tell_refused;
 pub use self::limits::Limits;
 use crate::{
     budgets::with_cents,
@@ -23,8 +25,8 @@ use crate::{
 
 const COLUMNS: [&str; 8] = ["Name", "ID", "User", "Spent", "Budget", "Age", "Ends In", "Marks"];
 /// What `describe` adds.
-const DETAILS: [&str; 9] =
-    ["Parents", "Services", "Models", "Tools", "Model Calls", "Tool Calls", "Refusals", "Approvals", "Page"];
+const DETAILS: [&str; 10] =
+    ["Parents", "Services", "Models", "Tools", "Model Calls", "Tool Calls", "Refusals", "Approvals", "Hosts", "Page"];
 const STEP_COLUMNS: [&str; 7] = ["Age", "Task", "Type", "Name", "Outcome", "Cost", "ID"];
 const STEPS_MAX: u32 = 50;
 /// No further page of ended tasks is read after so many.
@@ -143,7 +145,7 @@ fn name(task: &Task) -> &str {
     task.grant.as_ref().map_or("", |grant| &grant.name)
 }
 
-/// Such as `fix-4711: 41 model calls, 17 tool calls, $1.84 of $5.00`.
+/// Such as `fix-4711: 41 model calls, 17 tool calls, $1.84 of $5.00`, and a line with the hosts if it has used any.
 pub fn summary(report: TaskReport) -> String {
     let calls = |count: u64, kind: &str| format!("{count} {kind} call{}", if count == 1 { "" } else { "s" });
     let mut parts = vec![calls(report.model_calls, "model"), calls(report.tool_calls, "tool")];
@@ -157,7 +159,9 @@ pub fn summary(report: TaskReport) -> String {
         Ok(_) => parts.push(format!("${}{budget}", with_cents(&task.spent))),
         Err(_) => {}
     }
-    format!("{}: {}", grant.name, parts.join(", "))
+
+    let label = if report.hosts.is_empty() { "" } else { "\nHosts used: " };
+    format!("{}: {}{label}{}", grant.name, parts.join(", "), hosts::used(&report.hosts))
 }
 
 fn row(task: &Task) -> Row {
@@ -183,7 +187,7 @@ fn described(report: TaskReport) -> Row {
     row.cells.extend([parents, grant.services, grant.models, grant.tools].map(|names| names.join(",")));
     row.cells
         .extend([report.model_calls, report.tool_calls, report.refusals, report.approvals].map(|it| it.to_string()));
-    row.cells.push(report.url);
+    row.cells.extend([hosts::used(&report.hosts), report.url]);
     if !report.steps.is_empty() {
         row.details =
             format!("\n{}", table::text(&STEP_COLUMNS, report.steps.iter().map(step_cells).collect::<Vec<_>>()));

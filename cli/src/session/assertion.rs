@@ -164,6 +164,12 @@ impl Cluster {
         }
     }
 
+    /// The file that the configured assertion comes from.
+    pub fn assertion_file(&self) -> Option<PathBuf> {
+        let Source::File(path) = self.configured_assertion().ok()??.source else { return None };
+        Some(path)
+    }
+
     /// Starts a Session with an assertion, and ends the one before.
     ///
     /// # Errors

@@ -115,6 +115,8 @@ pub struct Request {
     pub port: Option<u16>,
     /// What a trusted proxy says that the caller wrote instead.
     pub(crate) forwarded_host: Option<Rc<ForwardedHost>>,
+    /// The host of the Service's `egress` that it is for.
+    pub egress: Option<Arc<str>>,
     /// The decoded, canonical path, if it differs from the target's path.
     pub decoded_path: Option<String>,
     /// Escaped path and query as they go to the upstream (before rewriting).
@@ -447,9 +449,9 @@ impl Request {
         RequestHead {
             method: &self.method,
             is_https: self.peer.is_https,
-            host: &self.host,
-            service_host: self.service_host(),
-            port: self.port,
+            host: self.egress.as_deref().unwrap_or(&self.host),
+            service_host: self.seen_host(),
+            port: self.port.filter(|_| self.egress.is_none()),
             target: self.target.as_str(),
             headers: &self.headers,
             wants_upgrade: self.wants_upgrade,
@@ -465,6 +467,7 @@ impl Request {
             method: self.method.clone(),
             host: self.host.clone(),
             forwarded_host: self.forwarded_host.clone(),
+            egress: self.egress.clone(),
             decoded_path: self.decoded_path.clone(),
             target: self.target.clone(),
             headers: self.headers.clone(),
@@ -486,7 +489,17 @@ impl Request {
         }
     }
 
-    /// The host that chooses the Service, and that rules see. With a [fixed one](Peer::fixed_host), `host` is whatever the
+    /// The host that rules see.
+    pub fn seen_host(&self) -> &str {
+        self.egress.as_deref().unwrap_or_else(|| self.service_host())
+    }
+
+    /// Whether the caller's URL has the scheme `https`.
+    pub(crate) fn is_public_https(&self) -> bool {
+        self.peer.is_https || self.egress.is_some()
+    }
+
+    /// The host that chooses the Service. With a [fixed one](Peer::fixed_host), `host` is whatever the
     /// caller's program was given, such as `localhost`, and is used only to write links back to it. So it is after a
     /// route has handed the request over.
     pub fn service_host(&self) -> &str {

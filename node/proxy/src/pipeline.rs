@@ -32,7 +32,7 @@ use super::{
     },
     exchange::{Exchange, Peer},
     identity::{browser, certificate, oauth, query_key, strip_credentials},
-    inbound::{body, compress, cors, deadline::Deadline, routed, shed},
+    inbound::{body, compress, cors, deadline::Deadline, egress, git, routed, shed},
     observe::{access_log::capture, symptoms},
     playground, plugins, protocol,
     respond::{self, Code, Rejection},
@@ -163,6 +163,9 @@ async fn complete(
     // Before header rules and plugins, which have the last word.
     if let Recipient::Downstream(_) = recipient {
         shed_download(proxy, exchange, routes, response);
+        if git::is_refused_push(exchange) {
+            Box::pin(git::report_refusal(exchange, response)).await;
+        }
         if error_pages::may_replace(exchange, response) {
             Box::pin(error_pages::replace(proxy, exchange, routes, response)).await;
         }
@@ -316,6 +319,9 @@ async fn run(
     if config.body_bytes_max > 0 {
         body::limit(&mut exchange.request, config.body_bytes_max)?;
     }
+    if reads.git_fetch || !route.egress.is_empty() {
+        Box::pin(git::check_fetch(exchange, route)).await?;
+    }
     // Before anybody is asked to approve it.
     if let Some(api) = &route.openapi {
         Box::pin(openapi::validate(proxy, exchange, route, api)).await?;
@@ -346,6 +352,7 @@ async fn serve_if_approved(
             return Err(approval::ask(cx.proxy, exchange, *wanted, guarded).await);
         }
         Progress::Approved => enforce_approved(cx, exchange, config).await?,
+        Progress::Probe => return Ok(git::probe_response()),
         Progress::Deferred => (config.clone(), selected),
     };
     marks::commit(cx.proxy, exchange).await?;
@@ -414,6 +421,8 @@ async fn admit<'r>(
             route
         }
     };
+    // Before a rule or a plugin can see the host.
+    egress::choose(&mut exchange.request, route);
     // Before a redirect, a rule, a plugin or an upstream can see the query.
     query_key::take(&mut exchange.request, &|key| proxy.token_verifier.is_ours(key, routes));
     if forward::is_loop(&exchange.request.headers, route) {
@@ -471,6 +480,8 @@ async fn admit<'r>(
         }
     }
     exchange.charge()?;
+    // Only now, so that the record names the caller, and a stranger learns nothing of the list.
+    route.check_egress(exchange.request.egress.as_deref())?;
     // From here on the guard ends the request when its caller loses access.
     exchange.guard = Some(proxy.in_flight.enter(exchange, route));
     Ok(Continue(route))

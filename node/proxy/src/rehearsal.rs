@@ -35,7 +35,7 @@ use crate::{
     exchange::{Caller, Exchange, Id, Peer},
     grpc,
     identity::{authenticate::TokenVerifier, certificate, oauth},
-    inbound::{cors, readings, routed},
+    inbound::{cors, egress, readings, routed},
     llm, mcp,
     observe::trace::Trace,
     protocol::{self, Protocol},
@@ -141,6 +141,7 @@ impl Means<'_> {
         let route = anonymous::enter(&mut exchange.request, route, routes);
         seen.anonymous_variant = route.open_paths.is_some().then(|| route.clone());
         route.check_route()?;
+        egress::choose(&mut exchange.request, route);
         exchange.request.cors = cors::request_of(exchange, route, routes);
         seen.is_preflight = cors::preflight(exchange, route).transpose()?.is_some();
         if seen.is_preflight {
@@ -150,6 +151,7 @@ impl Means<'_> {
         authorize::hide_credentials(&mut exchange.request, self.verifier, routes);
         exchange.caller = if route.open_paths.is_some() { None } else { identify(question)? };
         exchange.request.user = exchange.session().map(|session| share::key(&session.user.reference.uid));
+        route.check_egress(exchange.request.egress.as_deref())?;
         let reads = in_flight::reads(exchange.session(), route);
         match exchange.request.protocol.clone() {
             Protocol::Mcp(call) => mcp::rehearsal::read(call, self, exchange, question, seen).await,

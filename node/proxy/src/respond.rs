@@ -226,6 +226,7 @@ pub(crate) fn after_sending(rejection: Rejection) -> Rejection {
         | Code::ServiceDisabled
         | Code::ServiceInvalid
         | Code::HostUnknown
+        | Code::EgressHostUnlisted
         | Code::RouteUnknown
         | Code::RouteInvalid => {
             Rejection::new(Code::OutcomeUnknown, format!("{}: {}", rejection.code.text(), rejection.cause))

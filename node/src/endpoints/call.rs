@@ -189,8 +189,7 @@ impl<'a> Call<'a> {
         if admission == Admission::Never {
             exchange.outcome.decision =
                 Some(AccessDecision { is_allowed: false, reason: Reason::Gate(Gate::ScopeUnauthorized) });
-            let status =
-                Status::permission_denied("a task's token can't do this; use your own log-in, outside the task");
+            let status = Status::permission_denied("a task's token can't do this; ask the person who started the task");
             return Err(Refusal::new(status, Code::Denied, "a task may not call this method"));
         }
         if let Err(rejection) = decided {

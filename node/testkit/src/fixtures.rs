@@ -14,6 +14,7 @@ pub mod documents;
 pub mod events;
 pub mod examples;
 pub mod ext_proc;
+pub mod git;
 pub mod grpc {
     pub mod peers;
 }

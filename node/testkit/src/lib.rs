@@ -24,6 +24,7 @@ pub mod provider;
 pub mod refusals;
 pub mod responses;
 pub mod routes;
+pub mod sandbox;
 pub mod shell;
 #[path = "../../../.ci/skip.rs"]
 pub mod skip;

@@ -185,6 +185,7 @@ mod safeguards {
     mod probes;
     mod quotas;
 }
+mod sandbox;
 mod serving {
     mod budgets;
     mod drain;

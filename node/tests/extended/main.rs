@@ -66,6 +66,7 @@ mod people {
     mod scim;
 }
 mod published;
+mod sandbox;
 mod sdk;
 mod servers;
 mod task_lifecycle;

@@ -22,6 +22,8 @@ class Tasks(GatewayCase):
     calls = {}
     mock = Scripted
     listeners = GatewayCase.listeners + ",https://127.0.0.1:443"
+    # A command that starts `run`.
+    launcher: tuple[str | Path, ...] = ()
 
     @classmethod
     def setUpClass(cls) -> None:
@@ -49,6 +51,7 @@ class Tasks(GatewayCase):
 
     def start(self, agent: Agent, name: str, limits: list[str], command: list[str | Path]) -> subprocess.Popen[str]:
         words = [self.control, "run", "--name", name, "--for", "2h", "--service", "ai", "--service", "tools", *limits, "--", *command]
+        words[:0] = self.launcher
         pipe, environment = subprocess.PIPE, agent.environment | self.person
         run = subprocess.Popen(words, cwd=agent.project, env=environment, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True)
         self.enterContext(run)
@@ -103,6 +106,15 @@ class Tasks(GatewayCase):
     def test_claude_code(self) -> None:
         self.use_a_tool(self.claude_code("other", "5", GPT), "echo", LOAD_TOOL)
 
+    def test_claude_code_with_managed_servers_and_an_alias(self) -> None:
+        agent = self.install(ClaudeCode)
+        server = {"type": "http", "url": "${GW_MCP_URL}", "headers": {"Authorization": "Bearer ${GW_KEY}"}}
+        agent.configure("etc/claude-code/managed-mcp.json", {"mcpServers": {"tools": server}})
+        script = 'cp /etc/hosts /etc/passwd "$0" && mount --bind "$0" /etc && exec "$@"'
+        self.launcher = ("unshare", "--mount", "sh", "-c", script, agent.home / "etc")
+        command = [*agent.prepare("fable"), "--allowedTools", "mcp__tools"]
+        self.use_a_tool(self.start(agent, "other", ["--budget", "5", "--model", SONNET], command), "echo", LOAD_TOOL)
+
     def needs_approval(self, agent: Agent, command: list[str | Path], *steps: Step) -> bool:
         """Whether a new task with these steps asks for one."""
         self.tell(self.start(agent, "turn", [], command), Task(list(steps)), 0)
@@ -140,6 +152,14 @@ class Tasks(GatewayCase):
         agent = self.install(Codex)
         command = [*agent.prepare(SONNET), "-c", "mcp_servers.tools.default_tools_approval_mode=approve"]
         self.use_a_tool(self.start(agent, "other", ["--budget", "5"], command), "echo")
+
+    def test_tools_in_a_sandbox(self) -> None:
+        claude = (ClaudeCode, ["--print", "--allowedTools", "mcp__tools"], [LOAD_TOOL])
+        codex = (Codex, ["exec", "-c", "mcp_servers.tools.default_tools_approval_mode=approve"], [])
+        for kind, arguments, steps in [claude, codex]:
+            agent = self.install(kind)
+            run = self.start(agent, "other", ["--sandbox", "--budget", "5", "--model", SONNET], [agent.prepare(SONNET)[0], *arguments])
+            self.use_a_tool(run, "echo", *steps)
 
     def test_gemini_cli(self) -> None:
         agent = self.install(GeminiCli)

@@ -29,6 +29,7 @@ mod people {
 }
 mod published;
 mod quickstart_ai;
+mod sandbox;
 mod teams {
     mod reports;
 }

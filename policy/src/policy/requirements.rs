@@ -32,7 +32,7 @@ pub(super) fn rule(
     origin: &Arc<Origin>,
     path: &str,
 ) -> Rule {
-    let Requirement { when, marked, mark, approval, read_only } = requirement;
+    let Requirement { when, marked, mark, approval, read_only, writes } = requirement;
     let path = format!("{path}.require[{index}].when");
     let reads_of_others = std::mem::take(&mut compiler.reads);
     compiler.purpose = None;
@@ -49,8 +49,9 @@ pub(super) fn rule(
         let text = format!("ctx.session.status.marks.hasAll({})", json!(marked));
         terms.push((compiler.text(&text, &path, false, ConditionNode::Match), text));
     }
-    if *read_only {
-        terms.push((compiler.term(Term::Writes), "the request may change something".to_owned()));
+    if *read_only || *writes {
+        let term = if *read_only { Term::Writes } else { Term::WritesUnlessFetch };
+        terms.push((compiler.term(term), "the request may change something".to_owned()));
     }
 
     let (mut nodes, texts): (Vec<_>, Vec<_>) = terms.into_iter().unzip();

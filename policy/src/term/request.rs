@@ -41,6 +41,7 @@ static DISGUISES: LazyLock<Vec<Access>> = LazyLock::new(|| {
     let headers = headers.into_iter().map(|name| Access::Header(Via::Http, name.into()));
     headers.chain([Access::QueryParam(Via::Http, "_method".into())]).collect()
 });
+static CONTENT_TYPE: LazyLock<Access> = LazyLock::new(|| Access::Header(Via::Http, "content-type".into()));
 static UPGRADE: LazyLock<Access> = LazyLock::new(|| Access::Header(Via::Http, "upgrade".into()));
 
 /// Whether the text is there, and passes the test.
@@ -76,9 +77,20 @@ pub(super) fn writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, Eval
 
     // A gRPC call has no such method, and nothing tells whether it only reads.
     let is_safe = |method: &str| matches!(method, "GET" | "HEAD" | "OPTIONS");
-    Ok(!is(&Access::Http(Via::Http, HttpField::Method), input, budget, is_safe)?
-        // Java's client offers `h2c` with each request, and the gateway never accepts it.
-        || is(&UPGRADE, input, budget, |protocol| protocol != "h2c")?
+    Ok(!is(&Access::Http(Via::Http, HttpField::Method), input, budget, is_safe)? || is_disguised(input, budget)?)
+}
+
+pub(super) fn is_git_fetch(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+    let is_upload_pack = |uri: &str| uri.ends_with("/git-upload-pack") && !uri.contains(['?', ';']);
+    Ok(is(&Access::Http(Via::Http, HttpField::Method), input, budget, |method| method == "POST")?
+        && is(&Access::Http(Via::Http, HttpField::Uri), input, budget, is_upload_pack)?
+        && is(&CONTENT_TYPE, input, budget, |name| name == "application/x-git-upload-pack-request")?
+        && !is_disguised(input, budget)?)
+}
+
+fn is_disguised(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+    // Java's client offers `h2c` with each request, and the gateway never accepts it.
+    Ok(is(&UPGRADE, input, budget, |protocol| protocol != "h2c")?
         || condition::find(DISGUISES.iter(), true, budget, |access, budget| input.has(access, budget))?)
 }
 

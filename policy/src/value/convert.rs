@@ -30,6 +30,7 @@ impl Value {
                 upstream: upstream.clone(),
                 upstreams: written.upstreams.clone(),
                 upstream_auth: written.upstream_auth.clone(),
+                egress_overrides: written.egress_overrides.clone(),
                 rate_limit: written.rate_limit.clone(),
                 allow: allow.clone(),
                 routes: routes.clone(),

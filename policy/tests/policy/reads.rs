@@ -38,7 +38,15 @@ fn reads_name_what_is_read_and_no_more() {
         ("ctx.api.verb", Reads { api: true, ..none }),
         (
             "json.marshal(ctx)",
-            Reads { now: false, shadows: false, api: false, marks: false, mark_rules: false, ..Reads::ALL },
+            Reads {
+                now: false,
+                shadows: false,
+                api: false,
+                marks: false,
+                mark_rules: false,
+                git_fetch: false,
+                ..Reads::ALL
+            },
         ),
         ("ctx.session.status.marks", Reads { session: true, marks: true, ..none }),
         ("[ctx.session].map(s, s.status.marks)", Reads { session: true, task: true, marks: true, ..none }),

@@ -237,6 +237,10 @@ impl ServiceView for Route {
         &self.policies
     }
 
+    fn has_egress(&self) -> bool {
+        !self.egress.is_empty()
+    }
+
     fn opens(&self, field: &str, asked: &str) -> bool {
         let Some((allows, entry)) = self.model_allows().zip(self.default_entry(asked)) else { return false };
         let is_guarded = |target: &Arc<Target>| allows.all.iter().any(|allow| allow.is_of_provider(target));

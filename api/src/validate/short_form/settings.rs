@@ -4,7 +4,10 @@ use crate::{
     config::{self, DEFAULT},
     core::service::{
         Spec,
-        spec::dynamic_config::{Rule, rule},
+        spec::{
+            UpstreamAuth,
+            dynamic_config::{Rule, rule},
+        },
     },
     long_form::{credential, rate_limit, routes},
     validate::Report,
@@ -25,14 +28,21 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     let Some(auth) = &spec.upstream_auth else { return };
     let fault = if credential::is_long(spec) {
         "can't be combined with the `auth` of `spec.config`; keep one"
-    } else if !auth.header.is_empty() && !auth.username.is_empty() {
-        "takes `header` or `username`, not both"
-    } else if super::any_upstream(spec).is_none() && routes::with_upstream(spec).next().is_none() {
+    } else if let Some(fault) = auth_fault(auth) {
+        fault
+    } else if super::any_upstream(spec).is_none()
+        && routes::with_upstream(spec).next().is_none()
+        && spec.egress.is_empty()
+    {
         "needs an `upstream`; providers and named configurations have credentials of their own"
     } else {
         return;
     };
     report.add("spec.upstreamAuth", fault);
+}
+
+pub(super) fn auth_fault(auth: &UpstreamAuth) -> Option<&'static str> {
+    (!auth.header.is_empty() && !auth.username.is_empty()).then_some("takes `header` or `username`, not both")
 }
 
 /// Whether what the rule chooses has the plugins of `spec.config`. A wrong name is reported elsewhere.

@@ -29,7 +29,7 @@ struct Help {
 const HELP: [Help; 13] = [
     Help {
         noun: "service",
-        about: "Publish an API, a web application or MCP servers",
+        about: "Publish an API, a web application or MCP servers, or allow hosts for sandboxes",
         name: "The name of the Service, which begins its host name",
         after: "The Service gets a URL in the cluster's domain, and callers need a log-in or a key. `octeliumctl set service` \
                 changes it later. For language models, run `octeliumctl create provider`.",
@@ -232,13 +232,24 @@ async fn next_steps(cluster: &mut Cluster, arguments: &Arguments, created: &Obje
     let Arguments { noun, options, .. } = arguments;
     let name = created.name();
     if let Object::Service(Service { spec: Some(spec), .. }) = created {
-        let is_closed =
-            spec.allow.as_ref().is_none_or(|allow| *allow == Default::default()) && spec.authorization.is_none();
+        let is_closed = spec.allow.as_ref().is_none_or(|allow| *allow == Default::default())
+            && !arguments.given.input.has("policy");
         if noun.name == "service" && is_closed && !options.dry_run.is_set() {
             output::note(&format!("to let a Group in, run `octeliumctl set service {name} --allow-group GROUP`"));
         }
         if arguments.given.input.has("web") && cluster.login_page().await.is_ok_and(|page| page.is_none()) {
             output::note("browsers can't log in yet; `octeliumctl create identityprovider` sets up single sign-on");
+        }
+        if noun.name == "service" && !spec.egress.is_empty() {
+            options.line(&format!("Hosts: {}", spec.egress.join(", ")))?;
+            if spec.upstream_auth.is_some() {
+                let mut receivers = spec.egress.clone();
+                receivers.retain(|host| long_form::egress::inherits_credential(spec, host));
+                options.line(&format!("Its credential goes to: {}", receivers.join(", ")))?;
+            }
+            let name = name.strip_suffix(".default").unwrap_or(name);
+            return options
+                .line(&format!("Whoever has access can try `octeliumctl run --sandbox --service {name} -- bash`"));
         }
 
         let url = service::url(cluster, name).await;

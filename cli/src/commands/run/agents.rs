@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::OsString,
     fs,
     io::ErrorKind,
     path::Path,
@@ -16,12 +17,51 @@ use anyhow::{Context, ensure};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{endpoints::Endpoints, environment::ACCESS_TOKEN};
+use super::{Arguments, endpoints::Endpoints, environment::ACCESS_TOKEN, subscription};
+use crate::output;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The directory of a company's settings for Claude Code.
+pub const CLAUDE_MANAGED: &str = if cfg!(windows) {
+    r"C:\Program Files\ClaudeCode"
+} else if cfg!(target_os = "macos") {
+    "/Library/Application Support/ClaudeCode"
+} else {
+    "/etc/claude-code"
+};
+const CLAUDE_ALIASES: [&str; 4] = ["HAIKU", "SONNET", "OPUS", "FABLE"];
+/// In a sandbox, these would be among the refused hosts of every summary.
+const CODEX_OFFLINE: [&str; 3] =
+    ["check_for_update_on_startup=false", "analytics.enabled=false", "features.plugins=false"];
+
+/// Adds what a known agent needs, and then the command's own arguments.
+pub(super) async fn add_arguments(
+    command: &mut Command,
+    arguments: &Arguments,
+    endpoints: &Endpoints,
+    directory: &Path,
+    token: &str,
+) -> anyhow::Result<()> {
+    let mut words = arguments.words[1..].to_vec();
+    match arguments.program_name() {
+        "claude" => {
+            claude_code(command, endpoints, arguments.limits.only_model(), directory, token)?;
+            if arguments.subscription {
+                subscription::keep_claude_login(command, token)?;
+            }
+        }
+        "codex" => {
+            codex(command, endpoints, arguments).await?;
+            words = with_settings_first(words);
+        }
+        _ => {}
+    }
+    command.args(words);
+    Ok(())
+}
 
 /// `model`: the only one that the task may call.
-pub fn claude_code(
+fn claude_code(
     command: &mut Command,
     endpoints: &Endpoints,
     model: Option<&str>,
@@ -34,8 +74,19 @@ pub fn claude_code(
     }
     if let Some(model) = model {
         command.env("ANTHROPIC_MODEL", model);
-        command.envs(["HAIKU", "SONNET", "OPUS"].map(|size| (format!("ANTHROPIC_DEFAULT_{size}_MODEL"), model)));
+        command.envs(CLAUDE_ALIASES.map(|alias| (format!("ANTHROPIC_DEFAULT_{alias}_MODEL"), model)));
     }
+
+    // With this file, it loads no other servers, and exits at either flag.
+    let managed = Path::new(CLAUDE_MANAGED).join("managed-mcp.json");
+    if managed.exists() {
+        output::note(&format!(
+            "Claude Code takes its MCP servers only from {}; one with the URL `${{GW_MCP_URL}}` and the bearer token `${{GW_KEY}}` uses the task",
+            managed.display()
+        ));
+        return Ok(());
+    }
+
     let headers = json!({ "Authorization": format!("Bearer ${{{ACCESS_TOKEN}}}") });
     let servers: Value = endpoints
         .mcp_servers()
@@ -55,14 +106,16 @@ struct SavedServer {
     transport: Map<String, Value>,
 }
 
-/// `model`: the only one that the task may call. Values are TOML, whose strings are like JSON's.
-pub(crate) async fn codex(
-    command: &mut Command,
-    endpoints: &Endpoints,
-    model: Option<&str>,
-    keeps_login: bool,
-) -> anyhow::Result<()> {
-    let saved = saved_servers(command).await.context("cannot read Codex's MCP servers with `codex mcp list --json`")?;
+/// Values are TOML, whose strings are like JSON's.
+async fn codex(command: &mut Command, endpoints: &Endpoints, arguments: &Arguments) -> anyhow::Result<()> {
+    // A sandbox has no saved keys, and its program must never run outside.
+    let saved = if arguments.confinement.sandbox {
+        command.args(CODEX_OFFLINE.into_iter().flat_map(|setting| ["-c", setting]));
+        Vec::new()
+    } else {
+        saved_servers(command).await.context("cannot read Codex's MCP servers with `codex mcp list --json`")?
+    };
+
     let mut servers: BTreeMap<_, _> = saved.iter().map(|server| (server.name.clone(), server.disabled())).collect();
     for (mut name, url) in endpoints.mcp_servers() {
         // Codex would merge the two, with the saved one's headers.
@@ -75,16 +128,45 @@ pub(crate) async fn codex(
     let mut settings = vec![format!("mcp_servers={{{}}}", servers.join(","))];
     if let Some(origin) = endpoints.models("openai") {
         let url = json!(format!("{origin}/v1"));
-        let credential = match keeps_login {
+        let credential = match arguments.subscription {
             true => format!(r#"requires_openai_auth=true,env_http_headers={{X-Octelium-Auth="{ACCESS_TOKEN}"}}"#),
             false => format!(r#"env_key="{ACCESS_TOKEN}""#),
         };
         settings.push(format!(r#"model_providers.octelium-task={{name="Octelium",base_url={url},{credential}}}"#));
         settings.push("model_provider=octelium-task".to_owned());
     }
-    settings.extend(model.map(|model| format!("model={}", json!(model))));
+    settings.extend(arguments.limits.only_model().map(|model| format!("model={}", json!(model))));
     command.args(settings.iter().flat_map(|setting| ["-c", setting.as_str()]));
     Ok(())
+}
+
+/// Moves each `-c` before the subcommand. At one after it, Codex 0.151 drops all earlier ones, and with them the task.
+fn with_settings_first(words: Vec<OsString>) -> Vec<OsString> {
+    // These call no model, and a `-c` may be another program's, as in `codex sandbox sh -c ls`.
+    if words.first().is_some_and(|word| word == "sandbox" || word == "mcp") {
+        return words;
+    }
+
+    let mut settings = Vec::new();
+    let mut others = Vec::new();
+    let mut words = words.into_iter();
+    while let Some(word) = words.next() {
+        let text = word.to_string_lossy().into_owned();
+        if text == "--" {
+            others.push(word);
+            break;
+        }
+
+        if text == "-c" || text == "--config" {
+            settings.push(word);
+            settings.extend(words.next());
+        } else if text.starts_with("--config=") || text.starts_with("-c") && text.contains('=') {
+            settings.push(word);
+        } else {
+            others.push(word);
+        }
+    }
+    settings.into_iter().chain(others).chain(words).collect()
 }
 
 impl SavedServer {

@@ -47,6 +47,21 @@ impl Endpoints {
         Ok(endpoints)
     }
 
+    pub fn has(&self, service: &str) -> bool {
+        self.0.iter().any(|endpoint| endpoint.service == service)
+    }
+
+    /// Gives each Service another origin, and drops those that get none.
+    pub fn relocate(&mut self, origin_of: impl Fn(&str) -> Option<String>) {
+        let relocated = self.0.drain(..).filter_map(|it| Some(TaskEndpoint { origin: origin_of(&it.service)?, ..it }));
+        self.0 = relocated.collect();
+    }
+
+    /// The name and origin of each Service.
+    pub fn origins(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|endpoint| (short_name(endpoint), endpoint.origin.as_str()))
+    }
+
     fn with_models(&self) -> impl Iterator<Item = &TaskEndpoint> {
         self.0.iter().filter(|endpoint| !endpoint.protocols.is_empty())
     }

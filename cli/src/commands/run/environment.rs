@@ -63,7 +63,8 @@ fn imported_keys(endpoints: &Endpoints) -> Vec<String> {
     keys
 }
 
-fn has_token(text: &str) -> bool {
+/// Whether a token or key of the gateway is in it.
+pub fn has_token(text: &str) -> bool {
     let mut words = text.split(|sign: char| !sign.is_ascii_alphanumeric() && !matches!(sign, '-' | '_'));
     words.any(|word| word.len() == TOKEN_CHARS && word.starts_with(TOKEN_START))
 }

@@ -1,4 +1,4 @@
-//! Makes a command trust the cluster's CA, besides those that it would trust anyway.
+//! Makes a command trust the cluster's CA besides those that it would trust anyway, or in a sandbox only the relay's.
 
 use std::{env, fs, path::Path, process::Command};
 
@@ -17,6 +17,8 @@ const VARIABLES: [&str; 6] = [
     "NODE_EXTRA_CA_CERTS",
     "CODEX_CA_CERTIFICATE",
 ];
+/// Those of programs that fetch code, and don't always read the others.
+const TOOL_VARIABLES: [&str; 5] = ["GIT_SSL_CAINFO", "CARGO_HTTP_CAINFO", "npm_config_cafile", "PIP_CERT", "DENO_CERT"];
 const PEM_LINE_BYTES: usize = 48;
 
 /// Gives each variable a file in `directory`, with the CAs that it names now, or else the system's, and those of `ca_file`.
@@ -35,6 +37,14 @@ pub fn add(command: &mut Command, ca_file: &Path, directory: &Path) -> anyhow::R
         fs::write(&file, [named.as_deref().unwrap_or(system.as_bytes()), b"\n", own.as_bytes()].concat())?;
         command.env(name, file);
     }
+    Ok(())
+}
+
+/// Gives all variables one file in `directory`, with just this CA.
+pub fn only(command: &mut Command, ca_pem: &str, directory: &Path) -> anyhow::Result<()> {
+    let file = directory.join("ca.pem");
+    fs::write(&file, ca_pem)?;
+    command.envs(VARIABLES.iter().chain(&TOOL_VARIABLES).map(|name| (name, &file)));
     Ok(())
 }
 

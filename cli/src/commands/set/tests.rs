@@ -17,6 +17,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ),
     ("service", "upstream=http://a secret=token", "secret-header=X-Key secret-user=ann"),
     ("service", "mcp-server=aa=http://a", "mcp-server=aa=http://b,bb=http://c"),
+    ("service", "egress=pip", "egress=pip,github,npm,cargo,go,a.test writable=true approve-writes=true"),
     ("route", "upstream=http://a", "upstream=http://b anonymous=true with-secret=true rate-limit=1/second"),
     ("server", "url=http://a", "url=http://b secret=token personal=true tool=a,b* forward-header=x-a"),
     ("server", "url=http://a secret=token", "secret-header=X-Key secret-user=ann"),

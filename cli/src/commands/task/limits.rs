@@ -62,10 +62,10 @@ impl Limits {
     /// # Errors
     /// If nobody is logged in, or the server refuses.
     pub async fn start(&self, cluster: &mut Cluster, default_name: &str) -> anyhow::Result<CreateTaskResponse> {
-        self.resume(cluster, default_name, &[]).await
+        self.resume(cluster, default_name, &[], false).await
     }
 
-    /// Starts it with the marks of the tasks that have these IDs.
+    /// Starts it with the marks of the tasks that have these IDs. A sandbox needs `lists_all_endpoints`.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -74,6 +74,7 @@ impl Limits {
         cluster: &mut Cluster,
         default_name: &str,
         earlier: &[String],
+        lists_all_endpoints: bool,
     ) -> anyhow::Result<CreateTaskResponse> {
         // A task ends with its parent, and a temporary Session would last only an hour.
         cluster.stay(None);
@@ -86,6 +87,7 @@ impl Limits {
             is_ceiling: self.ceiling,
             duration_seconds: self.seconds.unwrap_or_default(),
             resumes: earlier.to_vec(),
+            lists_all_endpoints,
         };
         let started = cluster.control(async |control| control.create_task(request.clone()).await).await?;
 

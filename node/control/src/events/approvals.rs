@@ -1,4 +1,5 @@
 //! Requests that wait for a person. An event names the tool or operation, and never a path, a header or an argument.
+//! Of a push, it has the summary.
 
 use std::{
     collections::BTreeSet,
@@ -6,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{Kind, core::event::Type};
+use octelium_api::{Kind, approval::is_push, core::event::Type};
 use octelium_consensus::{State, seal::head, state::keyspace};
 
 use super::{
@@ -17,6 +18,8 @@ use crate::{
     Inner,
     identity::approvals::{self, Pending},
 };
+
+const SUMMARY_BYTES_MAX: usize = 256;
 
 /// Each sealing has its own nonce, so this changes with every write of an approval.
 pub(super) fn version(state: &State) -> u64 {
@@ -38,6 +41,10 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
             false => (format!("{}{id}", approvals::PATH), String::new()),
         };
         let end = words::moment(approval.expires_at.map_or(0, |at| at.seconds));
+        let push = approval.call.as_ref().filter(|call| is_push(call));
+        let push = push
+            .map(|call| format!("It pushes `{}`. ", words::plain(&call.summary, SUMMARY_BYTES_MAX).replace('`', "'")))
+            .unwrap_or_default();
         let of_rules = teams.iter().filter_map(|uid| Some(state.get(Kind::Namespace, uid)?.object.name()));
         let mut teams: BTreeSet<_> = of_rules.chain([team_of(state, service)]).collect();
         // The cluster's Notifiers get a team's event too.
@@ -52,7 +59,7 @@ pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
                 team,
                 subject: service,
                 title: format!("{user} needs approval for {} at {}", words::foreign(&action), words::service(service)),
-                detail: format!("It waits for {} until {end}.{command}", words::some(&asked)),
+                detail: format!("{push}It waits for {} until {end}.{command}", words::some(&asked)),
                 path: &path,
             });
         }

@@ -231,6 +231,7 @@ impl<'a> Caller<'a> {
         report.model_calls = totals.model_calls;
         report.tool_calls = totals.tool_calls;
         report.refusals = totals.refusals;
+        report.hosts = totals.hosts;
         report.approvals = totals.approvals.len() as u64;
         report.warnings.extend(totals.warnings);
         report

@@ -128,7 +128,7 @@ serve!(impl ControlService for ControlApi {
     ) -> Result<Response<api::CreateTaskResponse>, Status> {
         let token = request.extensions().get::<CallingToken>().copied();
         let tasks::Started { entry, task, access_token } = tasks::create(&self.0, token, request.get_ref()).await?;
-        let endpoints = tasks::endpoints(&self.0, entry.clone()).await?;
+        let endpoints = tasks::endpoints(&self.0, entry.clone(), request.get_ref().lists_all_endpoints).await?;
         let mut response = Response::new(api::CreateTaskResponse { task: Some(task), access_token, endpoints });
         response.extensions_mut().insert(access_log::StartedTask(entry));
         Ok(response)

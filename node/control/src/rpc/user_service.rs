@@ -120,6 +120,7 @@ fn service(stored: &Stored, routes: &Routes) -> Service {
             namespace: status.namespace_ref.map(|namespace| namespace.name).unwrap_or_default(),
             addresses: address.iter().map(ToString::to_string).collect(),
             primary_hostname: status.primary_hostname,
+            egress: spec.egress,
         }),
     }
 }

@@ -13,6 +13,7 @@ pub mod checks;
 mod described;
 mod done;
 pub mod edit;
+pub mod egress;
 mod field;
 pub mod group;
 mod host;
@@ -47,6 +48,7 @@ const INVITE: Task = ("Invite a person", "/console/invite", Kind::Credential);
 const KEY: Task = ("Create a key", "/console/new-key", Kind::Credential);
 const BUDGET: Task = ("Set a budget", "/console/budget", Kind::Budget);
 const PUBLISH: Task = ("Publish an API", "/console/publish", Kind::Service);
+const EGRESS: Task = ("Allow hosts for sandboxes", "/console/egress", Kind::Service);
 const NOTIFIER: Task = ("Add a Notifier", "/console/notifier", Kind::Notifier);
 const MCP: Task = ("Add an MCP server", "/console/mcp", Kind::Service);
 const GROUP: Task = ("Create a Group", "/console/new-group", Kind::Group);
@@ -73,7 +75,7 @@ pub(crate) async fn buttons(console: &Console) -> Html {
         },
         "/console/teams" => &[TEAM],
         "/console/models" => &[PROVIDER, MODEL, MCP, BUDGET],
-        "/console/services" => &[PUBLISH, PROVIDER, MCP],
+        "/console/services" => &[PUBLISH, PROVIDER, MCP, EGRESS],
         _ => &[],
     };
     let questions: Vec<_> = all.iter().map(|(.., kind)| ("create", *kind, "")).collect();

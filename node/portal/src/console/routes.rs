@@ -75,6 +75,8 @@ routes! {
     POST "/console/check-models" in "/console/models" => forms::checks::models,
     GET "/console/replace-secret" in "/console/resources" => forms::secret::replace,
     POST "/console/replace-secret" in "/console/resources" => forms::secret::replace,
+    GET "/console/egress" in "/console/services" => forms::egress::answer,
+    POST "/console/egress" in "/console/services" => forms::egress::answer (large),
     GET "/console/publish" in "/console/services" => forms::publish::answer,
     POST "/console/publish" in "/console/services" => forms::publish::answer (large),
     GET "/console/notifier" in "/console/notifications" => forms::notifier::answer,

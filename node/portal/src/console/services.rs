@@ -198,18 +198,25 @@ fn upstreams(service: &Service, spec: &Spec) -> Vec<(String, String)> {
             user => format!("{}, through {user}", one.url),
         });
         let pods = config::kubernetes_service(config).map(|one| format!("Kubernetes Service {}", one.name));
-        all.extend(urls.chain(pods).map(|target| (text::cut(&config.name, 100), text::cut(&target, 300))));
+        let host = long_form::egress::position_of(&config.name).and_then(|at| spec.egress.get(at));
+        let label = match host {
+            Some(host) if config::upstream_urls(config, "").iter().all(|one| one.url == format!("https://{host}")) => {
+                ""
+            }
+            _ => host.unwrap_or(&config.name).as_str(),
+        };
+        all.extend(urls.chain(pods).map(|target| (text::cut(label, 100), text::cut(&target, 300))));
     }
     let containers = service.status.iter().flat_map(|status| &status.containers);
     let ready = containers.map(|one| format!("Container, {} of {} ready", one.ready_replicas, one.replicas));
     all.extend(ready.map(|target| (String::new(), target)));
-    all.truncate(UPSTREAMS_MAX);
+    all.truncate(UPSTREAMS_MAX.max(spec.egress.len()));
     all
 }
 
 /// Reads only what is written, since a list has many Services to show.
 fn first_upstream(spec: &Spec) -> String {
-    let mut all = long_form::upstream::urls(spec);
+    let mut all = if spec.egress.is_empty() { long_form::upstream::urls(spec) } else { spec.egress.clone() };
     all.extend(spec.config.iter().flat_map(providers::in_config).map(|provider| providers::name(provider).to_owned()));
     for (_, config) in config::all(spec) {
         all.extend(config::kubernetes_service(config).map(|pods| pods.name.clone()));

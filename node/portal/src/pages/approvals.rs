@@ -3,9 +3,12 @@
 mod content;
 
 use askama::Template;
-use octelium_api::user::{
-    Approval,
-    approval::{Call, State, Step},
+use octelium_api::{
+    approval::is_push,
+    user::{
+        Approval,
+        approval::{Call, State, Step},
+    },
 };
 use octelium_control::{
     approvals::{Decision, DecisionError, Obstacle, PATH, Passkey, REASON_BYTES_MAX, Review},
@@ -73,6 +76,7 @@ struct Details {
 /// The tool, or else the operation, or else the request line.
 fn what(call: &Call) -> String {
     match (call.mcp_method.as_str(), call.operation.as_str()) {
+        _ if is_push(call) => text(&format!("{}: {}", call.operation, call.summary)),
         ("tools/call", _) => text(&call.mcp_name),
         ("", "") => text(&format!("{} {}", call.method, call.target.split('?').next().unwrap_or_default())),
         ("", operation) => text(operation),

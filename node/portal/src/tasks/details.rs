@@ -4,7 +4,7 @@ use askama::Template;
 use chrono::DateTime;
 use octelium_api::{
     control::{
-        Task, TaskReport, TaskStep,
+        Task, TaskHost, TaskReport, TaskStep,
         task_step::{Outcome, Type},
     },
     why,
@@ -38,6 +38,7 @@ pub struct Details {
     /// Labels, values, and details.
     figures: Vec<(&'static str, String, String)>,
     facts: Vec<(&'static str, String)>,
+    hosts: Vec<TaskHost>,
     marks: Vec<Mark>,
     has_marks: bool,
     children: Table,
@@ -107,6 +108,7 @@ impl Details {
                 count("Refused", report.refusals),
             ],
             facts: facts(&task, report.parent_refs.last().map_or(user.as_str(), |parent| parent.name.as_str())),
+            hosts: report.hosts.clone(),
             marks: marks.into_iter().take(MARKS_MAX).rev().collect(),
             has_marks: !task.marks.is_empty(),
             children: visitor.table("Tasks that it started", &report.children),

@@ -6,6 +6,7 @@
 
 mod binding;
 mod headers;
+mod push;
 
 use std::{
     pin::{Pin, pin},
@@ -21,13 +22,14 @@ use futures_util::{
 };
 use octelium_actors::{
     access::{AccessDecision, Reason},
-    approval::{Found, Wanted},
+    approval::{Found, SHOWN_BYTES_MAX, Wanted},
     router::Route,
 };
 use octelium_api::user::{Approval, approval::State};
 use octelium_http::{Body, Detail};
 use octelium_policy::RuleId;
 
+use self::push::Content;
 use super::in_flight;
 use crate::{
     Proxy,
@@ -62,6 +64,8 @@ pub(crate) enum Progress {
     Approved,
     /// The request that it becomes at another Service needs the approval.
     Deferred,
+    /// It is git's probe before a push. The gateway answers it, so nothing is sent without approval.
+    Probe,
 }
 
 /// What a person approves.
@@ -109,10 +113,32 @@ pub(crate) async fn find(proxy: &Rc<Proxy>, exchange: &mut Exchange, route: &Rou
     let rules = exchange.request.approvals.as_ref().map(|required| required.rules.clone()).unwrap_or_default();
     exchange.outcome.decision =
         Some(AccessDecision { is_allowed: false, reason: Reason::Approval { rules: rules.clone() } });
-    let Some(mut wanted) = binding::describe(exchange, route, rules.clone()).await? else {
+    let mut push = match push::read(exchange, route).await? {
+        Content::Push(push) => Some(push),
+        Content::Other => None,
+        Content::Probe => {
+            exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::Approval { rules } });
+            return Ok(Progress::Probe);
+        }
+    };
+
+    let Some(mut wanted) = binding::describe(exchange, route, rules.clone(), push.as_ref()).await? else {
         return Ok(Progress::Deferred);
     };
-    let found = in_flight::or_revoked(exchange, Pin::new(&mut proxy.built_in.find_approval(wanted.clone()))).await??;
+    let mut found = look_up(proxy, exchange, &wanted).await?;
+    // An older node asks for a small push by its bytes.
+    let is_small = exchange.request.body.length().is_some_and(|length| length <= SHOWN_BYTES_MAX as u64);
+    if found.is_none()
+        && push.is_some()
+        && is_small
+        && let Some(by_bytes) = binding::describe(exchange, route, rules.clone(), None).await?
+        && let Some(older) = look_up(proxy, exchange, &by_bytes).await?
+    {
+        found = Some(older);
+        wanted = by_bytes;
+        push = None;
+    }
+
     let Some(Found { mut approval, headers }) = found else { return Ok(Progress::New(Box::new(wanted))) };
     let call = approval.call.take();
     exchange.outcome.approval = Some(Box::new(approval.clone()));
@@ -120,7 +146,10 @@ pub(crate) async fn find(proxy: &Rc<Proxy>, exchange: &mut Exchange, route: &Rou
     wanted.call = call.filter(|_| approval.state() == State::Approved).ok_or_else(|| refusal(&approval))?;
     if let Some(headers) = headers {
         wanted.headers = headers;
-        restore(&mut exchange.request, &wanted);
+        match push {
+            Some(_) => headers::restore(&mut exchange.request, &wanted.headers),
+            None => restore(&mut exchange.request, &wanted),
+        }
     }
     let proxy = proxy.clone();
     let consuming = async move { proxy.built_in.approval(wanted, Some(approval.id)).await };
@@ -128,6 +157,10 @@ pub(crate) async fn find(proxy: &Rc<Proxy>, exchange: &mut Exchange, route: &Rou
     exchange.request.approvals = Some(Rc::new(Requirement { rules: rules.clone(), consuming }));
     exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::Approved { rules } });
     Ok(Progress::Approved)
+}
+
+async fn look_up(proxy: &Proxy, exchange: &mut Exchange, wanted: &Wanted) -> Result<Option<Found>, Rejection> {
+    in_flight::or_revoked(exchange, Pin::new(&mut proxy.built_in.find_approval(wanted.clone()))).await?
 }
 
 /// Gives the repeat what was approved.

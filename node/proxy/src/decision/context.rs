@@ -209,7 +209,7 @@ impl Request for RequestContext<'_> {
     }
 
     fn host(&self) -> &str {
-        self.request.service_host()
+        self.request.seen_host()
     }
 
     fn scheme(&self) -> &str {

@@ -381,6 +381,7 @@ impl RevocationGuard {
         let route = route.ok_or_else(|| Rejection::new(Code::HostUnknown, "the Service is gone from this host"))?;
         let route = super::anonymous::variant(request, route, &routes).filter(|_| caller.is_none()).unwrap_or(route);
         route.check_served()?;
+        route.check_egress(request.egress.as_deref())?;
         let session = match route.access {
             Access::Session => Some(self.session(caller, route, now)?),
             Access::Anonymous | Access::AnonymousWithPolicy => None,

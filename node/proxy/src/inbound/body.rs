@@ -356,9 +356,10 @@ pub(crate) async fn whole(exchange: &mut Exchange, limit: usize) -> Result<Bytes
         reserve(&exchange.request)
     };
     let mut body = std::mem::take(&mut exchange.request.body);
-    let bytes = in_flight::or_revoked(exchange, pin!(buffer::whole(&mut body, limit, || reservation))).await??;
-    exchange.request.body = Body::full(bytes.clone());
-    Ok(bytes)
+    let read = in_flight::or_revoked(exchange, pin!(buffer::whole(&mut body, limit, || reservation))).await?;
+    // The refusal of a push is made from its body.
+    exchange.request.body = read.clone().map_or(body, Body::full);
+    Ok(read?)
 }
 
 /// The SHA-256 of the body as it will be sent, in hexadecimal digits; the body is read whole for that, if that wasn't done before.

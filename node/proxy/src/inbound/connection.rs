@@ -129,6 +129,7 @@ impl Exchange {
                 tool: None,
                 portal_caller: None,
                 forwarded_host: None,
+                egress: None,
                 approvals: None,
                 route: None,
                 routed: None,

@@ -131,7 +131,7 @@ async fn send(
 
 /// The Service's own name. With an alias or another port, a caller could choose among the server's rules.
 fn host(proxy: &Proxy, cause: &exchange::Request, route: &Route) -> String {
-    if let Some(fixed) = cause.peer.fixed_host() {
+    if let Some(fixed) = cause.egress.as_deref().or(cause.peer.fixed_host()) {
         return fixed.to_owned();
     }
     if route.is_transparent {

@@ -87,9 +87,13 @@ impl<'a> PublicHost<'a> {
         Self::forwarded(request, rules).unwrap_or(Self { host: &request.host, port: request.port })
     }
 
-    /// A trusted proxy's, if the rules ask for that. Many load balancers pass on what the caller has written in these headers.
+    /// That of `egress`, or a trusted proxy's if the rules ask for that.
+    /// Many load balancers pass on what the caller has written in these headers.
     #[inline]
     pub(crate) fn forwarded(request: &'a Request, rules: Option<&HeaderRules>) -> Option<Self> {
+        if let Some(host) = &request.egress {
+            return Some(Self { host, port: None });
+        }
         let ForwardedHost { host, port } = request.forwarded_host.as_deref()?;
         rules?.uses_forwarded_host.then_some(Self { host, port: *port })
     }

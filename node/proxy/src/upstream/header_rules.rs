@@ -239,6 +239,9 @@ pub fn set_host(
 ) {
     match rules.map(|rules| &rules.host) {
         None | Some(Host::Upstream) => headers.append_own(&header::HOST, &upstream.authority),
+        Some(Host::Public) if let Some(host) = &exchange.request.egress => {
+            headers.try_append(&header::HOST, host.as_bytes());
+        }
         Some(Host::Public) => {
             let host = preserved_host(exchange, route);
             headers.append_with(&header::HOST, |value| forwarded::authority(value, host, exchange.request.port));
@@ -286,6 +289,7 @@ fn written_host<'a>(text: &'a Text, exchange: &'a Exchange) -> Option<&'a Header
 pub fn chosen_host(rules: &HeaderRules, exchange: &Exchange, route: &Route) -> Option<HeaderValue> {
     match &rules.host {
         Host::Upstream => None,
+        Host::Public if let Some(host) = &exchange.request.egress => HeaderValue::from_str(host).ok(),
         Host::Public => HeaderValue::from_str(&exchange.request.authority_of(preserved_host(exchange, route))).ok(),
         Host::Text(text) => written_host(text, exchange).cloned(),
     }

@@ -107,5 +107,6 @@ fn is_editable(Exchange { request, outcome, .. }: &Exchange, response: &Response
 }
 
 pub(crate) fn address(request: &Request) -> Address {
-    Address::new(request.peer.is_https, &request.host, request.port)
+    let head = request.head();
+    Address::new(request.is_public_https(), head.host, head.port)
 }

@@ -37,7 +37,7 @@ impl<'a> UrlMap<'a> {
             route,
             config,
             public: PublicHost::of(&exchange.request, rules),
-            scheme: if exchange.request.peer.is_https { "https" } else { "http" },
+            scheme: if exchange.request.is_public_https() { "https" } else { "http" },
             sent_host: rules.and_then(|rules| header_rules::chosen_host(rules, exchange, route)),
         }
     }

@@ -15,6 +15,11 @@ use super::{AGENT, exports, local::Local, manifest::DEMO, providers::Account};
 const PROMPT: &str = "Hello, gateway";
 const CALL_WITHIN: Duration = Duration::from_secs(10);
 const MODELS_SHOWN_MAX: usize = 3;
+const SANDBOXED_RUN: &str = r#"
+  # in a sandbox, a command holds no key, and reaches only this directory and the gateway; it needs bubblewrap
+  octeliumctl run --sandbox --name confined --budget 0.50 -- sh -c 'curl -sS $GW_URL/v1/responses \
+    -H "Content-Type: application/json" -d "$0"' '{"model": "demo", "input": "Hello, sandbox"}'
+"#;
 
 /// The parts of the first screen that are about models. Each ends with a line break.
 pub struct Screen {
@@ -98,6 +103,9 @@ The MCP gateway listens on {url}, with a demo server. Give a client that URL and
             body = request(),
             manifest = manifest_file.display(),
         );
+        if cfg!(target_os = "linux") {
+            commands += SANDBOXED_RUN;
+        }
         if tools_url.is_some() {
             commands += &format!("\n  # the tools that the key may use\n  octeliumctl get tools tools --as {AGENT}\n");
         }

@@ -131,7 +131,9 @@ async fn each_noun_has_its_fields_and_is_saved_unchanged(api: &Api, admin: &Brow
     for (noun, path) in forms {
         let form = visit(admin, path).await;
         for field in Noun::named(noun).unwrap().fields() {
-            if !field.is_fixed && !["route", "open-route", "mcp-server"].contains(&field.name) {
+            if !field.is_fixed
+                && !["route", "open-route", "mcp-server", "egress", "writable", "approve-writes"].contains(&field.name)
+            {
                 expect(&form, 200, &format!(" name=\"{}\"", field.name));
             }
         }

@@ -261,6 +261,7 @@ async fn an_owner_invites_only_into_the_team_and_a_viewer_is_refused() {
         "budget",
         "provider",
         "publish",
+        "egress",
         "notifier",
         "check-models?service=ai.payments",
         "check-notifier?name=x1",

@@ -1,12 +1,6 @@
 //! Real git, pip and boto3 run the commands of `docs/src/tools.md`, and boto3 and curl repeat approved requests.
 
-use std::{
-    fs,
-    io::{Seek, Write},
-    net::SocketAddr,
-    path::Path,
-    process,
-};
+use std::{fs, net::SocketAddr, path::Path, process};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use octelium_api::user::{
@@ -27,7 +21,7 @@ use crate::support::{
     process::client_program,
     shell::{Run, Shell, shell},
     skip, tool,
-    upstream::{Reply, Seen, Upstream, answer},
+    upstream::{Upstream, answer},
 };
 
 const PAGE: &str = include_str!("../../../../docs/src/tools.md");
@@ -119,31 +113,6 @@ impl<'a> Terminal<'a> {
     }
 }
 
-/// git's own server, which is a CGI program.
-fn serve_git(root: &Path, seen: &Seen) -> Reply {
-    let (path, query) = seen.target.split_once('?').unwrap_or((&seen.target, ""));
-    let mut body = tempfile::tempfile().unwrap();
-    body.write_all(&seen.body).unwrap();
-    body.rewind().unwrap();
-    let mut command = process::Command::new("/usr/bin/git");
-    command.arg("http-backend").stdin(body).env_clear().env("GIT_PROJECT_ROOT", root).envs([
-        ("GIT_HTTP_EXPORT_ALL", "1"),
-        ("REMOTE_USER", "anyone"),
-        ("REQUEST_METHOD", seen.method.as_str()),
-        ("PATH_INFO", path),
-        ("QUERY_STRING", query),
-        ("CONTENT_TYPE", seen.header("content-type").unwrap_or_default()),
-        ("HTTP_CONTENT_ENCODING", seen.header("content-encoding").unwrap_or_default()),
-        ("HTTP_GIT_PROTOCOL", seen.header("git-protocol").unwrap_or_default()),
-    ]);
-    let output = command.output().unwrap().stdout;
-    let end = output.windows(4).position(|window| window == b"\r\n\r\n").unwrap();
-    let head = String::from_utf8_lossy(&output[..end]);
-    let headers = head.lines().filter_map(|line| line.split_once(": ")).filter(|(name, _)| *name != "Content-Length");
-    let (status, headers): (Vec<_>, Vec<_>) = headers.partition(|(name, _)| *name == "Status");
-    answer(status.first().map_or("200 OK", |(_, status)| *status), &headers, &output[end + 4..])
-}
-
 #[tokio::test]
 async fn git_clones_and_pushes_with_a_token_as_its_password() {
     if !Path::new("/usr/bin/git").exists() {
@@ -152,7 +121,7 @@ async fn git_clones_and_pushes_with_a_token_as_its_password() {
     let cluster = Cluster::start().await;
     let Some(terminal) = Terminal::open(&cluster).await else { return };
     let root = terminal.shell.path("served");
-    let upstream = Upstream::start(move |seen| serve_git(root.as_ref(), seen)).await;
+    let upstream = Upstream::start(move |seen| crate::fixtures::git::serve(root.as_ref(), seen)).await;
     publish(&cluster, "git", &upstream).await;
     terminal.run("git init --bare --initial-branch main served/app.git").await.ok();
 

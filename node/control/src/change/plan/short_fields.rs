@@ -91,6 +91,8 @@ fn counts(spec: &Spec) -> Counts {
     let own = [
         ("spec.upstream", !long_form::upstream::of(spec).is_empty()),
         ("spec.routes", !spec.routes.is_empty()),
+        ("spec.egress", !spec.egress.is_empty()),
+        ("spec.egressOverrides", !spec.egress_overrides.is_empty()),
         ("spec.rateLimit", !spec.rate_limit.is_empty()),
         ("spec.upstreamAuth", spec.upstream_auth.is_some()),
     ];

@@ -242,7 +242,7 @@ impl Recorded {
         for (field, pointer) in [
             (&mut all.decision_id, "/metadata/id"),
             (&mut all.upstream_request_id, "/upstreamRequestId"),
-            (&mut all.host, "/host"),
+            (&mut all.host, if self.text("/egress").is_empty() { "/host" } else { "/egress" }),
             (&mut all.user, "/entry/common/userRef/name"),
             (&mut all.session, "/entry/common/sessionRef/name"),
             (&mut all.service, "/entry/common/serviceRef/name"),

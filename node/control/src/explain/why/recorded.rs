@@ -257,10 +257,13 @@ impl World {
         case.record = Some(record.clone());
         case.marks = record.earlier_marks();
         let Some(route) = route else { return case };
-        case.seen.refusal = route.check_route().err();
+        let egress = egress_host(route, record);
+        case.seen.refusal = route.check_route().and_then(|()| route.check_egress(egress)).err();
         // A tunnel or a listener may have chosen the Service. Rules then saw another host than the record has.
         let is_at_gateway = record.at("/kubernetes").is_object();
-        if !(is_by_host && route.is_public || is_at_gateway || route.reference.name == API_SERVICE) {
+        if let Some(host) = egress {
+            host.clone_into(&mut case.seen.request.host);
+        } else if !(is_by_host && route.is_public || is_at_gateway || route.reference.name == API_SERVICE) {
             case.seen.unknown.push("host");
         }
         if record.text("/entry/common/mode") != route.mode.as_str_name() {
@@ -311,5 +314,14 @@ impl World {
             }
             None => case.lost = Some("credential"),
         }
+    }
+}
+
+/// The host of `egress` that the request has named, or that it would get now.
+fn egress_host<'a>(route: &'a Route, record: &'a Recorded) -> Option<&'a str> {
+    match record.text("/egress") {
+        "" if record.text("/error/code") == Code::EgressHostUnlisted.text() => None,
+        "" => route.egress.first().map(AsRef::as_ref),
+        host => Some(host),
     }
 }

@@ -11,6 +11,7 @@ use octelium_actors::{
 use octelium_api::{
     Kind, Object,
     control::{SampleCaller, SampleRequest},
+    long_form::egress,
     name::{self, API_SERVICE},
     origin,
 };
@@ -37,6 +38,8 @@ pub(super) struct Url<'a> {
     pub authority: String,
     pub host: String,
     pub target: &'a str,
+    /// The host as it was written, if an egress Service was found by it.
+    pub egress: Option<String>,
 }
 
 impl World {
@@ -51,7 +54,8 @@ impl World {
         now_unix_nanos: i64,
     ) -> Result<Case, Rejection> {
         check(caller, sample)?;
-        let (mut url, headers) = (url(&sample.url)?, headers(&sample.headers)?);
+        let mut url = url(&sample.url)?;
+        let mut headers = headers(&sample.headers)?;
         let method = Some(sample.method.to_ascii_uppercase()).filter(|method| !method.is_empty());
         let method = method.map(|method| Method::from_bytes(method.as_bytes())).transpose();
         let method = method.map_err(|_| Rejection::at("request.method", "is no HTTP method"))?;
@@ -61,6 +65,10 @@ impl World {
         let mut case = Case { claims: claims.clone(), ..Case::new(&self.state, route, now_unix_nanos) };
         case.kubernetes_object = kubernetes_object.unwrap_or_default();
         let Some(route) = route else {
+            if self.egress_services(&url).len() > 1 {
+                let message = "several Services have this host in `egress`; ask about one by its name, with the header `X-Octelium-Egress`";
+                return Err(Rejection::at("request.url", message));
+            }
             if let Some(refusal) = case.seen.refusal.as_mut().filter(|_| !self.routes.ports.is_empty()) {
                 refusal.cause.push_str(", and no route of a Gateway matches the request");
             }
@@ -79,6 +87,9 @@ impl World {
         if let Some(parent) = case.session.take_if(|_| !caller.task.is_empty()) {
             let too_deep = || Rejection::at("caller.task", "this Session is a task that can start no other");
             case.session = Some(task::assumed(&parent, &caller.task).ok_or_else(too_deep)?);
+        }
+        if let Some(host) = url.egress.and_then(|host| HeaderValue::try_from(host).ok()) {
+            headers.push((HeaderName::from_static(egress::HEADER), host));
         }
         case.routes = Some(self.routes.clone());
         case.is_assumed = !caller.user.is_empty();
@@ -161,7 +172,30 @@ impl World {
 
     /// Finds the Service, and the Kubernetes object if a route leads there.
     fn locate(&self, url: &mut Url<'_>, sample: &SampleRequest) -> Option<(&Arc<Route>, String)> {
-        self.locate_service(url).map(|route| (route, String::new())).or_else(|| self.locate_route(url, sample))
+        let own = self.locate_service(url).map(|route| (route, String::new()));
+        own.or_else(|| self.locate_route(url, sample)).or_else(|| Some((self.locate_egress(url)?, String::new())))
+    }
+
+    /// A URL as a program in a sandbox has it becomes that of its Service.
+    fn locate_egress(&self, url: &mut Url<'_>) -> Option<&Arc<Route>> {
+        let [route] = self.egress_services(url)[..] else { return None };
+        url.egress = Some(std::mem::replace(&mut url.host, route.fqdn.to_string()));
+        url.authority.clone_from(&url.host);
+        Some(route)
+    }
+
+    /// Those that list its host. As for a sandbox, the Namespace `default` comes first, so no team changes what its tests mean.
+    fn egress_services(&self, url: &Url<'_>) -> Vec<&Arc<Route>> {
+        let host = url.authority.strip_suffix(":443").unwrap_or(&url.authority);
+        let mut found: Vec<_> = self.routes.hosts.values().filter(|route| route.lists_egress(host)).collect();
+        found.sort_by_key(|route| route.uid_number);
+        found.dedup_by_key(|route| route.uid_number);
+
+        let is_in_default = |route: &&Arc<Route>| route.reference.name.ends_with(".default");
+        if found.iter().any(is_in_default) {
+            found.retain(is_in_default);
+        }
+        found
     }
 
     /// If the URL has the Service's name, that becomes its usual host.
@@ -264,7 +298,7 @@ fn url(text: &str) -> Result<Url<'_>, Rejection> {
     let authority = authority.to_ascii_lowercase();
     let host = origin::split_port(&authority).ok_or_else(invalid)?.0.trim_end_matches('.').to_owned();
     let is_valid = !host.is_empty() && !host.contains('@') && rest.bytes().all(|byte| byte.is_ascii_graphic());
-    is_valid.then_some(Url { is_https, authority, host, target }).ok_or_else(invalid)
+    is_valid.then_some(Url { is_https, authority, host, target, egress: None }).ok_or_else(invalid)
 }
 
 pub(super) fn headers(lines: &[String]) -> Result<Vec<(HeaderName, HeaderValue)>, Rejection> {

@@ -427,6 +427,7 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
              addresses."
                 .to_owned(),
         ),
+Code::EgressHostUnlisted => (Cause::Request, sentence, format!("Give the host a Service, or add it to `spec.egress`, where it gets this one's credential: {edit}.")),
         Code::UpstreamMissing => (Cause::Gateway, sentence, format!("Give it one: {edit}.")),
         Code::UpstreamUnreachable | Code::UpstreamClosed | Code::UpstreamTimeout => (
             Cause::Upstream,

@@ -27,7 +27,7 @@ const OF_RECORD: [Kept; 10] = [
     (
         "",
         "apiVersion kind recordVersion metadata team key task grpcStatus isAborted clientAddress host plugin versions requestId \
-         upstreamRequestId traceId",
+         upstreamRequestId traceId egress",
     ),
     ("/error", "code"),
     ("/refusedRequest", "service id"),

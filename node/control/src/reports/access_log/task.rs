@@ -61,6 +61,11 @@ impl TaskRecord {
         self.0["entry"]["info"]["http"]["mcpService"].is_string()
     }
 
+    /// The host of an `egress` Service that the request was for, or empty.
+    pub(super) fn egress(&self) -> &str {
+        text(&self.0["egress"])
+    }
+
     /// Its tasks, the outermost first.
     pub fn chain(&self) -> Vec<ObjectReference> {
         let task = &self.0["task"];
@@ -119,7 +124,10 @@ impl TaskRecord {
             _ if self.is_start() => (Type::Start, text(&record["task"]["name"]).to_owned()),
             _ if is_inference => (Type::Model, model.to_owned()),
             "tools/call" => (Type::Tool, text(&mcp["name"]).to_owned()),
-            "" => (Type::Request, format!("{} {}", text(&http["request"]["method"]), text(&http["request"]["path"]))),
+            "" => (
+                Type::Request,
+                format!("{} {}{}", text(&http["request"]["method"]), self.egress(), text(&http["request"]["path"])),
+            ),
             method => (Type::Request, format!("{method} {}", text(&mcp["name"])).trim_end().to_owned()),
         };
         Some(TaskStep {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use octelium_api::control::{
-    AccessLogFilter,
+    AccessLogFilter, TaskHost,
     task_step::{Outcome, Type},
 };
 use octelium_consensus::question::Question;
@@ -22,6 +22,8 @@ use crate::{Inner, change::rejection::Rejection};
 
 /// At least what an entry of `children` or `approvals` adds to an answer.
 const ENTRY_BYTES: usize = 64;
+/// Their names take at most 50 KiB of an answer.
+const HOSTS_MAX: usize = 200;
 /// No round begins after this time, or after answers of this size.
 const WITHIN: Duration = Duration::from_secs(10);
 const ANSWERS_BYTES_MAX: usize = 16 << 20;
@@ -48,6 +50,9 @@ pub(crate) struct TaskTotals {
     pub records: Vec<Vec<u8>>,
     #[prost(string, repeated, tag = "8")]
     pub warnings: Vec<String>,
+    /// Sorted by name.
+    #[prost(message, repeated, tag = "9")]
+    pub hosts: Vec<TaskHost>,
 }
 
 /// A node's answer in one round.
@@ -62,6 +67,11 @@ pub(super) fn of_node(source: &dyn Source, selection: &Selection, after: Option<
         totals.refusals += u64::from(step.outcome() == Outcome::Refused && !record.is_of_tool());
         totals.approvals.extend(record.is_approved().then(|| step.approval_id.clone()));
         totals.micro_dollars = totals.micro_dollars.saturating_add(step.micro_dollars);
+        if !record.egress().is_empty() {
+            let refusals = u64::from(step.outcome() == Outcome::Refused);
+            totals.count_host(TaskHost { name: record.egress().to_owned(), requests: was_sent.into(), refusals });
+        }
+
         let child = record.chain().into_iter().skip_while(|task| task.uid != selection.filter.task).nth(1);
         let starts_child = record.is_start() && child.as_ref().is_some_and(|child| child.uid == record.id());
         if let Some(child) = child {
@@ -119,7 +129,23 @@ impl TaskTotals {
         self.approvals.dedup();
         self.micro_dollars = self.micro_dollars.saturating_add(part.micro_dollars);
         self.records.extend(part.records);
+        self.warnings.extend(part.warnings);
+        part.hosts.into_iter().for_each(|host| self.count_host(host));
         part.children.into_iter().for_each(|(id, micro_dollars)| self.charge_child(id, micro_dollars));
+    }
+
+    fn count_host(&mut self, host: TaskHost) {
+        match self.hosts.binary_search_by(|known| known.name.cmp(&host.name)) {
+            Ok(at) => {
+                self.hosts[at].requests += host.requests;
+                self.hosts[at].refusals += host.refusals;
+            }
+            Err(at) if self.hosts.len() < HOSTS_MAX => self.hosts.insert(at, host),
+            Err(_) => {
+                self.warnings.push(format!("only {HOSTS_MAX} of the task's hosts are listed"));
+                self.warnings.dedup();
+            }
+        }
     }
 
     fn charge_child(&mut self, id: String, micro_dollars: u64) {

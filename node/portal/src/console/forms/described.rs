@@ -85,6 +85,14 @@ impl<'s> Described<'s> {
         self.refuse_conflicts(form);
     }
 
+    /// Adds only the fields with these names, which spaces separate.
+    pub async fn add_named(&mut self, form: &mut Form<'_>, names: &str) {
+        for name in names.split(' ') {
+            let Some(field) = self.noun.field(name) else { continue };
+            self.add_field(form, field, field.is_rare).await;
+        }
+    }
+
     /// Names a field that contradicts a ticked box by its label. The server would name its path.
     fn refuse_conflicts(&self, form: &mut Form<'_>) {
         for flag in self.noun.fields().filter(|field| matches!(field.r#type, Type::Flag)) {

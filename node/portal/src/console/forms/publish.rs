@@ -17,7 +17,7 @@ use crate::console::{Console, Outcome, url};
 
 const REST: Rest = Rest {
     noun: &octelium_nouns::SERVICE,
-    asked: "upstream web mcp-server allow-everyone secret secret-header openapi description",
+    asked: "upstream web mcp-server egress writable approve-writes allow-everyone secret secret-header openapi description",
 };
 
 pub(crate) async fn answer(console: &Console) -> Outcome {

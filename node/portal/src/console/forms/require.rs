@@ -26,10 +26,11 @@ use crate::{
 
 const TITLE: &str = "Requirements";
 const OFFERED_MAX: usize = 200;
-const KINDS: [(&str, &str); 4] = [
+const KINDS: [(&str, &str); 5] = [
     ("", "None"),
     ("read-only", "Requests may only read"),
     ("approval", "A person must approve each request"),
+    ("approval-of-writes", "A person must approve each request that may change something"),
     ("mark", "Requests give their caller a mark"),
 ];
 const PATHS: Paths =
@@ -112,9 +113,11 @@ async fn new_requirement(form: &mut Form<'_>) -> Option<Requirement> {
     let field = Field::text("marked", "Only for callers with all of these marks");
     let marked = access::list(&form.add(field.hint("Separated by commas.")));
 
+    let writes = kind == "approval-of-writes";
+    let needs_approval = writes || kind == "approval";
     for (field, is_wrong, message) in [
         ("add", kind.is_empty() && !(when.is_empty() && marked.is_empty()), "choose what these requests must meet"),
-        ("group", kind != "approval" && !group.is_empty(), "leave this empty, or choose an approval above"),
+        ("group", !needs_approval && !group.is_empty(), "leave this empty, or choose an approval above"),
         ("mark", kind != "mark" && !mark.is_empty(), "leave this empty, or choose a mark above"),
         ("mark", kind == "mark" && mark.is_empty(), "fill this in"),
     ] {
@@ -123,8 +126,8 @@ async fn new_requirement(form: &mut Form<'_>) -> Option<Requirement> {
         }
     }
 
-    let approval = (kind == "approval").then(|| Approval { group, ..Approval::default() });
-    (!kind.is_empty()).then(|| Requirement { when, marked, mark, approval, read_only: kind == "read-only" })
+    let approval = needs_approval.then(|| Approval { group, ..Approval::default() });
+    (!kind.is_empty()).then(|| Requirement { when, marked, mark, approval, read_only: kind == "read-only", writes })
 }
 
 /// The `require` of the route that the visitor chooses, or else the Service's.

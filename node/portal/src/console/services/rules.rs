@@ -126,7 +126,7 @@ fn with_parents(names: &[String], team: Option<&str>) -> Vec<String> {
 
 /// A requirement as a sentence, with names in backticks. `under` is the path of its route.
 pub fn requirement(
-    Requirement { when, marked, mark, approval, read_only }: &Requirement,
+    Requirement { when, marked, mark, approval, read_only, writes }: &Requirement,
     under: Option<&str>,
 ) -> String {
     let effects = [
@@ -135,6 +135,7 @@ pub fn requirement(
         (!mark.is_empty()).then(|| format!("give their caller the mark `{mark}`")),
     ];
     let conditions = [
+        writes.then(|| "they may change something".to_owned()),
         (!marked.is_empty()).then(|| format!("the caller is marked `{}`", marked.join("` and `"))),
         (!when.is_empty()).then(|| format!("`{}`", text::cut(when.trim(), WHEN_BYTES_MAX))),
     ];

@@ -1,6 +1,6 @@
 //! A call as a person must see it: whole, and so that nothing in it can pose as something else.
 
-use octelium_api::user::approval::Call;
+use octelium_api::{approval::is_push, user::approval::Call};
 use octelium_mcp::canonical::pretty;
 use url::form_urlencoded;
 
@@ -56,6 +56,10 @@ fn header(whole: &str) -> Line {
     line(name, value)
 }
 
+fn push(content: &[u8]) -> Vec<Line> {
+    String::from_utf8_lossy(content).lines().map(header).collect()
+}
+
 /// The parts that the call has.
 pub fn sections(call: &Call) -> Vec<Section> {
     let request = (!call.method.is_empty()).then(|| line(&format!("{} ", call.method), &call.target));
@@ -63,6 +67,7 @@ pub fn sections(call: &Call) -> Vec<Section> {
     let is_form =
         |header: &String| header.to_ascii_lowercase().starts_with("content-type: application/x-www-form-urlencoded");
     let title = match (call.method.is_empty(), str::from_utf8(&call.content).is_ok()) {
+        _ if is_push(call) => "Push",
         (true, _) => "Arguments",
         (false, true) => "Body",
         (false, false) => "Body, in hexadecimal",
@@ -70,7 +75,7 @@ pub fn sections(call: &Call) -> Vec<Section> {
     let all = [
         ("Request", request.into_iter().collect()),
         ("Query, decoded", decoded(query.as_bytes())),
-        (title, body(&call.content)),
+        (title, if is_push(call) { push(&call.content) } else { body(&call.content) }),
         ("Body, decoded", if call.headers.iter().any(is_form) { decoded(&call.content) } else { Vec::new() }),
         ("Headers", call.headers.iter().map(|whole| header(whole)).collect()),
     ];

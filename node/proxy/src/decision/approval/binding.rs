@@ -8,12 +8,12 @@ use octelium_actors::{
     approval::{SHOWN_BYTES_MAX, Wanted},
     router::Route,
 };
-use octelium_api::{config::DEFAULT, user::approval::Call};
+use octelium_api::{approval::PUSH, config::DEFAULT, user::approval::Call};
 use octelium_mcp::{canonical, fields::pack};
 use octelium_plugins::Plugin;
 use octelium_policy::RuleId;
 
-use super::{Subject, headers};
+use super::{Subject, headers, push::Push};
 use crate::{
     exchange::{Exchange, Request},
     inbound::body,
@@ -28,9 +28,13 @@ pub(super) async fn describe(
     exchange: &mut Exchange,
     route: &Route,
     rules: Arc<[Arc<RuleId>]>,
+    push: Option<&Push>,
 ) -> Result<Option<Wanted>, Rejection> {
     let mut call = Call { service: route.reference.name.clone(), ..Call::default() };
     let (content, mut patience) = match exchange.request.protocol.describe(&mut call)? {
+        Subject::Request if let Some(push) = push => {
+            (describe_push(&exchange.request, push, &mut call), Duration::ZERO)
+        }
         Subject::Request => (describe_http(exchange, &mut call).await?, Duration::ZERO),
         Subject::Message { content, patience } => (content, patience),
         Subject::LaterRequest => return Ok(None),
@@ -43,14 +47,16 @@ pub(super) async fn describe(
     if request.query().is_some() {
         request.target.as_str().clone_into(&mut call.target);
     }
-    let bound = with_destination(exchange, route);
+    let mut bound = with_destination(exchange, route);
     call.headers = bound.iter().filter_map(|header| headers::shown(request, *header)).collect();
     let headers = headers::keep(request);
     check_size(content.len().max(headers.len()).max(prost::Message::encoded_len(&call)))?;
     call.content = content.to_vec();
     let caller = exchange.caller.as_ref().or(request.tool.as_ref().and_then(|tool| tool.caller.as_ref()));
     let caller = caller.ok_or_else(|| Rejection::new(Code::Denied, "nobody approves an anonymous request"))?;
-    let content = compact(request, &content);
+    // No other request has this pseudo-header, so none shares an approval with a push.
+    bound.extend(push.map(|push| (&b":push"[..], push.identity.as_bytes())));
+    let content = if push.is_some() { Cow::default() } else { compact(request, &content) };
     Ok(Some(Wanted {
         session: caller.session.clone(),
         address: request.peer.ip.to_string(),
@@ -62,6 +68,15 @@ pub(super) async fn describe(
         rules,
         patience,
     }))
+}
+
+/// Returns what a person reads in place of the body.
+fn describe_push(request: &Request, push: &Push, call: &mut Call) -> Bytes {
+    call.method = request.method.to_string();
+    call.target = request.target.as_str().to_owned();
+    call.operation = PUSH.to_owned();
+    call.summary.clone_from(&push.summary);
+    push.text.clone().into()
 }
 
 /// Returns the body.
@@ -103,7 +118,7 @@ fn too_large() -> Rejection {
 fn with_destination<'a>(exchange: &'a Exchange, route: &Route) -> Vec<(&'a [u8], &'a [u8])> {
     let request = &exchange.request;
     let mut all = headers::significant(request);
-    let host = request.service_host();
+    let host = request.seen_host();
     let config = exchange.outcome.config.as_ref().map_or(DEFAULT, |config| &config.name);
     all.extend((host != &*route.fqdn && request.tool.is_none()).then_some((&b":authority"[..], host.as_bytes())));
     all.extend((config != DEFAULT).then_some((&b":configuration"[..], config.as_bytes())));

@@ -136,6 +136,9 @@ impl Record<'_> {
             out.plain("parentSpanId", &hex::digits(parent_id));
         }
         out.text("host", &request.host);
+        if let Some(host) = &request.egress {
+            out.text("egress", host);
+        }
         if request.peer.local_port.is_some() {
             self.kubernetes(out);
         }

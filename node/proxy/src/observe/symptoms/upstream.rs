@@ -160,7 +160,8 @@ impl Addresses<'_> {
                 false => origin.scheme == "http" && !self.is_callers(origin),
             };
         }
-        if name::is_within(host, &self.routes.domain) || self.routes.route(host).is_some() {
+        let is_listed = self.request.route.as_ref().is_some_and(|route| route.lists_egress(host));
+        if is_listed || name::is_within(host, &self.routes.domain) || self.routes.route(host).is_some() {
             return false;
         }
 

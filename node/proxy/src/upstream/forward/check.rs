@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::{HeaderValue, Method, header};
 use octelium_actors::symptom::{Kind, Probe, Probed};
-use octelium_api::origin::Origin;
+use octelium_api::{long_form::egress, origin::Origin};
 use octelium_http::{Body, Request, Response};
 use octelium_http1::SendError;
 use octelium_plugins::path::{PathRewrite, mount};
@@ -100,6 +100,8 @@ fn as_caller(cx: RouteContext<'_>, exchange: &mut Exchange, probe: &Probe) -> Re
     exchange.outcome.config = Some(probe.config.clone());
 
     let request = &mut exchange.request;
+    request.egress =
+        egress::position_of(&probe.config.name).and_then(|position| cx.route.egress.get(position).cloned());
     request.method = Method::GET;
     request.target = probe.target.clone().into();
     request.port = Origin::parse(&origin).and_then(|origin| origin.port);

@@ -164,6 +164,7 @@ fn essence(route: &Route) -> Option<Spec> {
         spec.upstream.clear();
         spec.upstreams.clear();
         spec.upstream_auth = None;
+        spec.egress_overrides.clear();
         for route in &mut spec.routes {
             route.upstream.clear();
             route.upstreams.clear();

@@ -169,7 +169,7 @@ impl<'a> Writer<'a> {
     /// When a rule applies, like ` under /admin when marked private`. Empty for always.
     pub(super) fn occasion(&self, step: &Step<'_>) -> String {
         let after = |word: &str, text: &str| if text.is_empty() { String::new() } else { format!(" {word} {text}") };
-        let Some(Requirement { when, marked, .. }) = self.requirement(step) else {
+        let Some(Requirement { when, marked, writes, .. }) = self.requirement(step) else {
             return after("when", &self.matches(step).text().unwrap_or_default());
         };
 
@@ -183,6 +183,7 @@ impl<'a> Writer<'a> {
 
         let marked = after("marked", &marked.join(" and "));
         let when = joined(&applies.text().unwrap_or_default(), " and ", marked.trim_start());
-        after("under", field.and_then(|field| field.under).unwrap_or_default()) + &after("when", &when)
+        let requests = if *writes { " for writes" } else { "" };
+        after("under", field.and_then(|field| field.under).unwrap_or_default()) + requests + &after("when", &when)
     }
 }

@@ -105,7 +105,7 @@ pub(crate) fn of_service(console: &Console, object: &Object, may_edit: bool) -> 
         tables.add(console, list, &all, can_add.then(|| url(list.add_path, &[("service", rows.service)])));
     };
 
-    let takes_routes = super::is_application(object) && long_form::is_short(spec);
+    let takes_routes = super::is_application(object) && long_form::is_short(spec) && spec.egress.is_empty();
     add(&ROUTES, spec.routes.iter().map(|route| rows.route(route)).collect(), takes_routes);
     if let Some(block) = llm(object) {
         add(&MODELS, rows.models(block), !block.providers.is_empty());

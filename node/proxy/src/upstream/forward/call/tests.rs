@@ -140,6 +140,7 @@ fn callers_request() -> exchange::Request {
         tool: None,
         portal_caller: None,
         forwarded_host: None,
+        egress: None,
         approvals: None,
         upstream_session: None,
         permit: None,

@@ -1,0 +1,40 @@
+//! Confines a command with the system's bubblewrap, so that it reaches only chosen files and one Unix socket.
+
+#[cfg(not(target_os = "linux"))]
+mod elsewhere;
+mod error;
+#[cfg(target_os = "linux")]
+mod linux;
+
+use std::path::{Path, PathBuf};
+
+#[cfg(not(target_os = "linux"))]
+pub use elsewhere::{Sandbox, init};
+pub use error::Error;
+#[cfg(target_os = "linux")]
+pub use linux::{Sandbox, init};
+
+/// The home directory inside. Nothing is mounted below it, where an earlier run could have left links.
+pub const HOME: &str = "/run/sandbox/home";
+
+/// What a sandbox shows besides the system and the working directory, and what it hides.
+pub struct Options<'a> {
+    /// The command's program: a path, or a name in `PATH`.
+    pub program: &'a Path,
+    /// Further files and directories to read.
+    pub read: &'a [PathBuf],
+    /// Further files and directories to read and write.
+    pub write: &'a [PathBuf],
+    /// Files and directories to hide wherever they lie. They need not exist.
+    pub secrets: &'a [PathBuf],
+    /// Whether to warn if the command can't start a sandbox of its own.
+    pub tests_nesting: bool,
+}
+
+/// The sandbox's only network.
+pub struct Bridge<'a> {
+    /// The Unix socket outside that gets all connections.
+    pub socket: &'a Path,
+    /// The ports of 127.0.0.1 inside that lead there.
+    pub ports: &'a [u16],
+}

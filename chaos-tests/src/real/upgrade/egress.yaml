@@ -1,0 +1,4 @@
+# an egress Service
+kind: Service
+metadata: {name: registry}
+spec: {egress: [registry.example.org], upstream: "http://%UPSTREAM%"}

@@ -1,0 +1,4 @@
+//! What a node does for a sandbox.
+
+mod egress;
+mod presets;

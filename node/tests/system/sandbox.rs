@@ -1,0 +1,5 @@
+//! `run --sandbox` on bubblewrap, with git and curl.
+
+mod confinement;
+mod push;
+mod relay;
