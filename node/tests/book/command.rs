@@ -72,6 +72,8 @@ impl Command {
             Some("is_connected")
         } else if self.calls("octeliumctl", &["--watch"]) {
             Some("has_printed")
+        } else if self.ends_with_ampersand() && self.calls("octeliumctl", &["run", "--sandbox"]) {
+            Some("needs_approval")
         } else if self.ends_with_ampersand() || self.calls("python3", &["http.server"]) {
             Some("is_listening")
         } else {

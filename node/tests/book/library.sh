@@ -57,6 +57,7 @@ is_ready_or_gone() { ! kill -0 "$3" || "$1" "$2" "$3"; }
 node_is_ready() { grep -q 'INFO ready ' "$1"; }
 quickstart_is_ready() { grep -q 'Ctrl-C' "$1"; }
 tunnel_is_ready() { grep -q '^Connected to' "$1"; }
+needs_approval() { grep -q APPROVAL_REQUIRED "$1"; }
 has_printed() { [ -s "$1" ]; }
 is_connected() { has_socket established "$2"; }
 is_listening() { has_socket listening "$2"; }
@@ -127,6 +128,12 @@ start_ai_quickstart() {
     background quickstart_is_ready 'OLLAMA_HOST=127.0.0.1:9 octelium-node quickstart --ai --edition 2'
     export OCTELIUM_HOME=$PWD/octelium-data/client
     source "$OCTELIUM_HOME/ai.env"
+}
+
+# What `run --sandbox` needs: a /dev/tty to mount, and a bwrap that belongs to the reader's root.
+allow_sandbox() {
+    ln -s controlling-tty /dev/tty
+    cp /usr/bin/bwrap /usr/local/bin
 }
 
 # upstream PORT: an HTTP server that responds with the request that it received.

@@ -51,9 +51,22 @@ class Run(unittest.TestCase):
     def test_a_nested_run_is_a_child(self) -> None:
         done = self.shell("octeliumctl run --name outer --budget 1 -- octeliumctl run --name inner -- sh agent.sh")
         calls = "1 model call, 0 tool calls, $0.000021"
-        self.assertEqual(done.stderr, f"inner: {calls}\nouter: {calls} of $1.00\n")
+        self.assertEqual(done.stderr.partition("prevents that\n")[2], f"inner: {calls}\nouter: {calls} of $1.00\n")
         self.assertRegex(self.shell("octeliumctl describe task inner").stdout, r"(?s)Parents: +outer.*MODEL +demo +OK")
         self.shell("octeliumctl run --service ai -- octeliumctl run --service tools -- true", 5)
+
+    def test_credentials_within_reach_are_named_and_never_recommended(self) -> None:
+        self.shell('mkdir ann; echo "export KEY=$OPENAI_API_KEY" >ann/.bashrc')
+        errors = self.shell("HOME=$PWD/ann GH_TOKEN=dummy octeliumctl run -- octeliumctl get users", 5).stderr
+        self.assertRegex(errors, r"can bypass its task .*pat, .*/ann/.bashrc, .*\$GH_TOKEN.*; --sandbox")
+        self.assertIn("ask the person who started the task", errors)
+        self.assertNotIn("OPENAI_API_KEY", errors)
+
+    def test_codex_gets_all_settings_before_its_subcommand(self) -> None:
+        Path("codex").write_text('#!/bin/sh\nif [ "$1" = mcp ]; then echo []; else echo "$@"; fi')
+        Path("codex").chmod(0o755)
+        words = self.shell("octeliumctl run -- ./codex -c a=1 exec -cb=2 resume --config c=3 --last --config=d=4 -- -c e=5").stdout
+        self.assertIn("model_provider=octelium-task -c a=1 -cb=2 --config c=3 --config=d=4 exec resume --last -- -c e=5\n", words)
 
     def test_exit_codes(self) -> None:
         for words, code in [("-- sh -c 'kill -9 $$'", 137), ("-- no-such-program", 127), ("-- /etc", 126), ("true --budget 1", 2)]:

@@ -20,7 +20,8 @@ use super::page::{manual, repository};
 use crate::skip::skip;
 
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
-const PROGRAMS: [&str; 9] = ["bash", "curl", "ip", "jq", "openssl", "python3", "setpriv", "ss", "unshare"];
+const PROGRAMS: [&str; 11] =
+    ["bash", "bwrap", "curl", "git", "ip", "jq", "openssl", "python3", "setpriv", "ss", "unshare"];
 /// Longer than `wait_until` of `library.sh` waits, since its message is the better one.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 

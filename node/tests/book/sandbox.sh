@@ -23,7 +23,7 @@ done
 for path in /etc/{alternatives,crypto-policies,ld.so.cache,mime.types,pki,ssl/certs,ssl/openssl.cnf}; do
     if [ -e $path ]; then share $path $path; fi
 done
-for device in null random urandom zero; do
+for device in full null random urandom zero; do
     touch dev/$device
     mount --bind /dev/$device dev/$device
 done
@@ -62,4 +62,6 @@ echo no-progress-meter >home/reader/.curlrc
 ip link set lo up
 
 export HOME=/home/reader USER=root LANG=C.UTF-8 PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+# Below a plain chroot, the kernel refuses the user namespace of `run --sandbox`.
+mount --move . /
 exec chroot . bash /repository/node/tests/book/shell.sh

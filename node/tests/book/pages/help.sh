@@ -5,6 +5,7 @@ cp octelium-data/ca.pem .
 upstream 8000
 background is_listening 'python3 /repository/node/tests/book/provider.py 8002 provider.pem provider.key'
 ln -s /bin/true /usr/local/bin/claude
+allow_sandbox
 export EDITOR='sed -i s/3000/3001/'
 echo not-a-real-secret-but-long-enough-for-scim | tee token.txt openai.key anthropic.key >passphrase
 chmod 600 passphrase
