@@ -346,6 +346,7 @@ impl Target {
             ("grpc.method", is_api),
             ("llm", route.llm.is_some()),
             ("mcp", route.mcp.is_some()),
+            ("a2a", route.a2a.is_some()),
             ("openapi", route.openapi.is_some()),
             ("session", has_session),
             ("device", has_session),

@@ -1,6 +1,7 @@
 //! Owns the view of routes: which host belongs to which Service, compiled.
 //! Told by: the feed of the replicated state. Publishes: [`Routes`].
 
+pub mod a2a;
 pub mod affinity;
 pub mod anonymous;
 pub mod authentication;

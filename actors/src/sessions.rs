@@ -23,6 +23,7 @@ pub mod table;
 pub mod task;
 #[cfg(test)]
 mod tests;
+pub mod voice;
 
 use std::sync::Arc;
 

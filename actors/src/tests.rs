@@ -170,6 +170,7 @@ pub(crate) fn route() -> Route {
         authentication: None,
         llm: None,
         mcp: None,
+        a2a: None,
         openapi: None,
         balancing: None,
         subrequests: None,

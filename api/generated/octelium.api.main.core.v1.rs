@@ -1191,7 +1191,9 @@ pub mod service {
                 /// Time limits that replace the node's.
                 #[prost(message, optional, tag = "10004")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
-                /// Serves the Agent2Agent protocol.
+                /// Serves an A2A agent, and keeps each User's tasks apart; `{}` turns it on. It takes two paths at the upstream: `endpoint`,
+                /// for JSON-RPC (default: that of the upstream's URL), and `cardPath` (default: `/.well-known/agent-card.json` below that
+                /// URL). `spec.config` only. Since level 25.
                 #[prost(message, optional, tag = "10005")]
                 pub a2a: ::core::option::Option<::prost_types::Struct>,
                 /// The API's description. `spec.config` only. Since level 10.
@@ -6695,6 +6697,12 @@ pub mod service {
                     /// For each reranking query. Since level 17.
                     #[prost(string, tag = "9")]
                     pub query: ::prost::alloc::string::String,
+                    /// For a million tokens of audio input. Default: derived from the listed price. Since level 25.
+                    #[prost(string, tag = "10")]
+                    pub audio_input: ::prost::alloc::string::String,
+                    /// For a million tokens of audio output. Default: derived from the listed price. Since level 25.
+                    #[prost(string, tag = "11")]
+                    pub audio_output: ::prost::alloc::string::String,
                 }
                 impl ::prost::Name for Price {
                     const NAME: &'static str = "Price";
@@ -7563,7 +7571,7 @@ pub mod service {
                     Images = 2,
                     /// `/v1/rerank`.
                     Rerank = 3,
-                    /// `/v1/realtime`; refused.
+                    /// Voice: OpenAI's `/v1/realtime`, and Gemini Live. Since level 25.
                     Realtime = 4,
                     /// `/v1/files`, `/v1/batches` and `/v1/messages/batches`, of OpenAI and Anthropic. Since level 8.
                     Batches = 5,
@@ -10904,6 +10912,9 @@ pub mod session {
             pub actor_ref: ::core::option::Option<
                 super::super::super::super::meta::v1::ObjectReference,
             >,
+            /// For a browser's token, the settings of its voice session, as JSON. It can call nothing else. Since level 25.
+            #[prost(string, tag = "9")]
+            pub voice_session: ::prost::alloc::string::String,
         }
         impl ::prost::Name for Task {
             const NAME: &'static str = "Task";
@@ -13989,6 +14000,9 @@ pub mod access_log {
                 /// The Service whose tool has made the request.
                 #[prost(string, tag = "10002")]
                 pub mcp_service: ::prost::alloc::string::String,
+                /// Absent unless the Service has `a2a`.
+                #[prost(message, optional, tag = "10003")]
+                pub a2a: ::core::option::Option<http::A2a>,
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
@@ -14076,6 +14090,38 @@ pub mod access_log {
                     fn type_url() -> ::prost::alloc::string::String {
                         "/octelium.api.main.core.v1.AccessLog.Entry.Info.HTTP.Response"
                             .into()
+                    }
+                }
+                /// A request to an A2A agent.
+                #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct A2a {
+                    /// As in `ctx.request.a2a.method`.
+                    #[prost(string, tag = "1")]
+                    pub method: ::prost::alloc::string::String,
+                    /// `1.0` or `0.3`.
+                    #[prost(string, tag = "2")]
+                    pub protocol_version: ::prost::alloc::string::String,
+                    /// The task, as its caller knows it.
+                    #[prost(string, tag = "3")]
+                    pub task_id: ::prost::alloc::string::String,
+                    /// The context, as its caller knows it.
+                    #[prost(string, tag = "4")]
+                    pub context_id: ::prost::alloc::string::String,
+                    /// The task's last state, such as `TASK_STATE_COMPLETED`.
+                    #[prost(string, tag = "5")]
+                    pub state: ::prost::alloc::string::String,
+                    /// The code of a JSON-RPC error.
+                    #[prost(int32, tag = "6")]
+                    pub error_code: i32,
+                }
+                impl ::prost::Name for A2a {
+                    const NAME: &'static str = "A2A";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.AccessLog.Entry.Info.HTTP.A2A".into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.AccessLog.Entry.Info.HTTP.A2A".into()
                     }
                 }
                 #[derive(
@@ -19892,6 +19938,9 @@ pub mod request_context {
         /// Absent without a document, and for a request that is none of its operations.
         #[prost(message, optional, tag = "10001")]
         pub openapi: ::core::option::Option<request::OpenApi>,
+        /// Absent unless the Service has `a2a`.
+        #[prost(message, optional, tag = "10002")]
+        pub a2a: ::core::option::Option<request::A2a>,
         #[prost(oneof = "request::Type", tags = "1, 2, 3, 4, 5, 6, 8, 9, 10")]
         pub r#type: ::core::option::Option<request::Type>,
     }
@@ -20500,6 +20549,7 @@ pub mod request_context {
                 Batches = 10011,
                 Containers = 10012,
                 Caches = 10013,
+                Realtime = 10014,
             }
             impl Route {
                 /// String value of the enum field names used in the ProtoBuf definition.
@@ -20530,6 +20580,7 @@ pub mod request_context {
                         Self::Batches => "BATCHES",
                         Self::Containers => "CONTAINERS",
                         Self::Caches => "CACHES",
+                        Self::Realtime => "REALTIME",
                     }
                 }
                 /// Creates an enum from field names used in the ProtoBuf definition.
@@ -20557,6 +20608,7 @@ pub mod request_context {
                         "BATCHES" => Some(Self::Batches),
                         "CONTAINERS" => Some(Self::Containers),
                         "CACHES" => Some(Self::Caches),
+                        "REALTIME" => Some(Self::Realtime),
                         _ => None,
                     }
                 }
@@ -20570,6 +20622,23 @@ pub mod request_context {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.RequestContext.Request.LLM".into()
+            }
+        }
+        /// A request to an A2A agent.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct A2a {
+            /// Its name in version 1.0, such as `SendMessage`. `GetAgentCard` for the card.
+            #[prost(string, tag = "1")]
+            pub method: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for A2a {
+            const NAME: &'static str = "A2A";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.RequestContext.Request.A2A".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.RequestContext.Request.A2A".into()
             }
         }
         /// The operation of the Service's OpenAPI document that a request is for.

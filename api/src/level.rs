@@ -57,7 +57,7 @@ impl Level {
     pub const IMPORTS: Self = Self(23);
     /// More of the short form, such as open routes and lists of upstreams, and edits and compression of responses.
     pub const APPLICATIONS: Self = Self(24);
-    /// Egress Services, and approvals of git's pushes.
+    /// Egress Services, requirements for writes, voice and A2A.
     pub const AGENTS: Self = Self(25);
     /// This program's level.
     pub const CURRENT: Self = Self::AGENTS;

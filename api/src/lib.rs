@@ -1,5 +1,6 @@
 //! The words that every room shares: resources, their wire, JSON and YAML forms, and the rules that need no other state.
 
+pub mod a2a;
 pub mod allow;
 pub mod amount;
 pub mod approval;

@@ -6,6 +6,7 @@ use prost_types::Timestamp;
 
 use crate::{Object, name};
 
+mod a2a;
 mod access;
 pub mod acme;
 pub mod affinity;
@@ -121,6 +122,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
         }
         Object::Service(service) => {
             if let Some(spec) = &service.spec
+                && a2a::check(spec, &mut report)
                 && short_form::check(spec, &mut report)
                 && responses::check_short(spec, &mut report)
                 && allow::check(spec, &mut report)

@@ -10,6 +10,9 @@ use crate::output;
 /// The commands that ask for it.
 pub const COMMANDS: [&str; 8] = ["apply", "create", "delete", "edit", "rollback", "set", "unset", "update"];
 
+/// A Service with a rule for each of its hosts would fill the screen.
+const LINE_BYTES_MAX: usize = 400;
+
 static KEPT: Mutex<Vec<CompareAccessResponse>> = Mutex::new(Vec::new());
 
 /// Keeps a response's report for [`print()`].
@@ -27,7 +30,7 @@ pub fn keep_from(metadata: &MetadataMap) {
 pub fn print() {
     let reports = KEPT.lock();
     let changes = reports.iter().flat_map(|report| &report.changes);
-    let lines: Vec<_> = changes.map(|change| review::change(change).replace('\n', " ")).collect();
+    let lines: Vec<_> = changes.map(|change| shortened(review::change(change).replace('\n', " "))).collect();
     if !lines.is_empty() {
         output::diagnostic(&format!("Access:\n  {}", lines.join("\n  ")));
     }
@@ -35,4 +38,11 @@ pub fn print() {
     let mut warnings: Vec<_> = reports.iter().flat_map(|report| &report.warnings).collect();
     warnings.dedup();
     warnings.into_iter().for_each(|warning| output::warning(warning));
+}
+
+fn shortened(line: String) -> String {
+    if line.len() <= LINE_BYTES_MAX {
+        return line;
+    }
+    format!("{}… (see `octeliumctl auth who-can`)", &line[..line.floor_char_boundary(LINE_BYTES_MAX)])
 }

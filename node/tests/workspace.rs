@@ -19,10 +19,11 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 38] = [
+const ROOMS: [(&str, &[&str]); 40] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog", "wire"]),
+    ("api/a2a", &["json", "mcp"]),
     ("api/catalog", &[]),
     ("api/files", &["api"]),
     ("api/git", &[]),
@@ -42,9 +43,11 @@ const ROOMS: [(&str, &[&str]); 38] = [
     ("chaos-tests", &["actors", "api", "consensus"]),
     // Runs whole processes and links none of them. The guards alone are also measured by themselves.
     ("chaos-tests/bench", &["api", "consensus", "guard"]),
+    ("chaos-tests/bench/voice-load", &[]),
     (
         "chaos-tests/fuzz",
         &[
+            "a2a",
             "actors",
             "api",
             "consensus",
@@ -112,6 +115,7 @@ const ROOMS: [(&str, &[&str]); 38] = [
     (
         "node/proxy",
         &[
+            "a2a",
             "actors",
             "api",
             "consensus",
@@ -320,21 +324,24 @@ fn the_layers_of_control_import_only_lower_ones() {
 }
 
 /// The modules of `node/proxy/src`, lowest first. Those on one line may import each other.
-const PROXY_LAYERS: [&str; 5] = [
+const PROXY_LAYERS: [&str; 6] = [
     "hex random route_context share tap",
     "inbound identity decision upstream observe plugins guard grpc built_in exchange protocol respond response_guard shutdown",
+    "a2a",
     "llm",
     "mcp",
     "boxed console_call dependencies pipeline playground pools rehearsal",
 ];
 
 /// The files and folders that may import a higher module.
-const PROXY_EXCEPTIONS: [(&str, &str); 6] = [
+const PROXY_EXCEPTIONS: [(&str, &str); 8] = [
+    ("protocol", "a2a"),
     ("protocol", "llm"),
     ("protocol", "mcp"),
     // These send requests of their own through the pipeline's stages.
     ("plugins/cache", "pipeline"),
     ("llm/stages", "pipeline"),
+    ("llm/voice/admit", "pipeline"),
     ("mcp/api", "pipeline"),
     ("mcp/rehearsal", "rehearsal"),
 ];
@@ -345,7 +352,8 @@ fn the_proxy_reaches_models_and_mcp_only_through_protocol() {
     for (path, _, code) in layered_files("node/proxy/src", &PROXY_LAYERS.join(" ")) {
         let module = name_at(path.to_str().unwrap());
         let may_use = |other: &str| {
-            let is_lower = layer(other).is_some() && layer(other) <= layer(module) && (module, other) != ("mcp", "llm");
+            let is_other_protocol = matches!((module, other), ("mcp", "llm") | ("llm" | "mcp", "a2a"));
+            let is_lower = layer(other).is_some() && layer(other) <= layer(module) && !is_other_protocol;
             is_lower
                 || PROXY_EXCEPTIONS.iter().any(|(from, to)| path.with_extension("").starts_with(from) && *to == other)
         };
@@ -355,7 +363,11 @@ fn the_proxy_reaches_models_and_mcp_only_through_protocol() {
         }
         // These reach a protocol's call without an import.
         let code = code.replace("(_)", "");
-        for (protocol, ways) in [("llm", [".llm()", "Protocol::Llm("]), ("mcp", [".mcp()", "Protocol::Mcp("])] {
+        for (protocol, ways) in [
+            ("a2a", [".a2a()", "Protocol::A2a("]),
+            ("llm", [".llm()", "Protocol::Llm("]),
+            ("mcp", [".mcp()", "Protocol::Mcp("]),
+        ] {
             let is_used = ways.iter().any(|way| code.contains(way));
             assert!(
                 !is_used || may_use(protocol),

@@ -31,6 +31,11 @@ impl Selected {
         !matches!(plugins[self.index].step, Step::Path(_) | Step::RateLimit(_) | Step::Cache(_))
     }
 
+    /// Whether it may replace a body.
+    pub fn may_edit_body(&self, plugins: &[Plugin]) -> bool {
+        plugins[self.index].may_edit_body()
+    }
+
     /// Whether it only validates the body as the caller sent it.
     pub fn only_validates(&self, plugins: &[Plugin]) -> bool {
         matches!(plugins[self.index].step, Step::JsonSchema(_)) && (self.input.is_some() || self.index == 0)

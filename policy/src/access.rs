@@ -18,6 +18,7 @@ pub(crate) enum CtxNode {
     Grpc,
     Llm,
     Mcp,
+    A2a,
     OpenApi,
 }
 
@@ -33,6 +34,7 @@ impl CtxNode {
             Self::Mcp => "ctx.request.mcp",
             Self::Grpc => "ctx.request.grpc",
             Self::Llm => "ctx.request.llm",
+            Self::A2a => "ctx.request.a2a",
             Self::OpenApi => "ctx.request.openapi",
         }
     }
@@ -139,6 +141,10 @@ fields!(pub McpField {
     Annotations = "annotations",
 });
 
+fields!(pub A2aField {
+    Method = "method",
+});
+
 fields!(pub OpenApiField {
     Operation = "operation",
     Tags = "tags",
@@ -158,6 +164,7 @@ pub(crate) enum Access {
     Grpc(GrpcField),
     Llm(LlmField),
     Mcp(McpField),
+    A2a(A2aField),
     OpenApi(OpenApiField),
     /// The path below the resource.
     Subject(SubjectKind, Vec<Box<str>>),
@@ -182,7 +189,9 @@ impl Access {
                 Reads { operation: true, headers: true, query: true, ..request }
             }
             Self::OpenApi(_) => Reads { operation: true, ..request },
-            Self::Ip | Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => request,
+            Self::Ip | Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) | Self::Whole(CtxNode::A2a) => {
+                request
+            }
             Self::QueryParam(..) => Reads { query: true, ..request },
             Self::Header(..) => Reads { headers: true, ..request },
             Self::Http(_, field) => match field {
@@ -320,6 +329,10 @@ impl<'a> Input<'a> {
         }
     }
 
+    fn has_a2a(self) -> Result<bool, EvalError> {
+        Ok(self.request()?.a2a(A2aField::Method).is_ok())
+    }
+
     fn has_operation(self) -> Result<bool, EvalError> {
         Ok(self.request()?.openapi(OpenApiField::Operation).is_ok())
     }
@@ -398,6 +411,7 @@ impl<'a> Input<'a> {
             Access::Grpc(field) => Val::Str(grpc_field(self.grpc()?, *field)),
             Access::Llm(field) => Val::Own(self.llm(*field)?),
             Access::Mcp(field) => return self.mcp(*field),
+            Access::A2a(field) => Val::Own(self.request()?.a2a(*field)?),
             Access::OpenApi(field) => Val::Own(self.request()?.openapi(*field)?),
             Access::Subject(which, path) => {
                 let subject = self.subject(*which).ok_or(EvalError::Missing)?;
@@ -437,8 +451,10 @@ impl<'a> Input<'a> {
             Access::Grpc(field) => !grpc_field(self.grpc()?, *field).is_empty(),
             Access::Llm(field) => is_set(self.llm(*field)?),
             Access::Mcp(field) => is_set(self.mcp(*field)?.into_value()),
+            Access::A2a(field) => is_set(self.request()?.a2a(*field)?),
             Access::OpenApi(field) => is_set(self.request()?.openapi(*field)?),
             Access::Whole(CtxNode::OpenApi) => self.has_operation()?,
+            Access::Whole(CtxNode::A2a) => self.has_a2a()?,
             Access::Whole(CtxNode::Mcp) => self.has_mcp()?,
             Access::Whole(CtxNode::Llm) => self.has_llm()?,
             Access::Subject(which, path) if path.is_empty() => self.subject(*which).is_some(),
@@ -495,10 +511,14 @@ impl<'a> Input<'a> {
                 if self.has_mcp()? {
                     entries.push(("mcp", self.whole(CtxNode::Mcp, budget)?));
                 }
+                if self.has_a2a()? {
+                    entries.push(("a2a", self.whole(CtxNode::A2a, budget)?));
+                }
                 if self.has_operation()? {
                     entries.push(("openapi", self.whole(CtxNode::OpenApi, budget)?));
                 }
             }
+            CtxNode::A2a => entries.push(("method", self.request()?.a2a(A2aField::Method)?)),
             CtxNode::OpenApi => {
                 for (name, field) in OpenApiField::ALL {
                     entries.push((name, self.request()?.openapi(*field)?));

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use crate::{EvalError, LlmField, McpField, OpenApiField, Policy, ServiceView, Unknown, Value};
+use crate::{A2aField, EvalError, LlmField, McpField, OpenApiField, Policy, ServiceView, Unknown, Value};
 
 /// The request, as the proxy holds it. Methods are called only if a rule reads that part, maybe often: each must be cheap or
 /// cache its answer.
@@ -56,6 +56,13 @@ pub trait Request {
     /// # Errors
     /// [`EvalError::Missing`] unless it is an MCP request, and [`EvalError::Unread`] for what isn't known of it.
     fn mcp(&self, _field: McpField) -> Result<Value, EvalError> {
+        Err(EvalError::Missing)
+    }
+    /// A member of `ctx.request.a2a`.
+    ///
+    /// # Errors
+    /// [`EvalError::Missing`] unless it is for an A2A agent.
+    fn a2a(&self, _field: A2aField) -> Result<Value, EvalError> {
         Err(EvalError::Missing)
     }
     /// A member of `ctx.request.openapi`.

@@ -48,7 +48,7 @@ mod unknown;
 mod value;
 pub mod zones;
 
-pub use access::{LlmField, McpField, OpenApiField};
+pub use access::{A2aField, LlmField, McpField, OpenApiField};
 pub use approval::{approvals, unmet_requirements};
 pub use batch::compile_each;
 pub use bounded_map::BoundedMap;

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use crate::{EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
+use crate::{A2aField, EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
 
 /// The fields are what the methods of [`Request`] return.
 #[derive(Debug, Clone)]
@@ -28,6 +28,7 @@ pub struct OwnedRequest {
     /// Members that aren't listed are missing.
     pub llm: Vec<(LlmField, Result<Value, EvalError>)>,
     pub mcp: Vec<(McpField, Result<Value, EvalError>)>,
+    pub a2a: Vec<(A2aField, Result<Value, EvalError>)>,
     pub openapi: Vec<(OpenApiField, Result<Value, EvalError>)>,
     pub other_readings: Vec<Self>,
 }
@@ -56,6 +57,7 @@ impl Default for OwnedRequest {
             grpc,
             llm,
             mcp,
+            a2a: Vec::new(),
             openapi,
             other_readings,
         }
@@ -91,6 +93,7 @@ impl OwnedRequest {
             body_map: request.body_map().cloned(),
             llm: LlmField::ALL.iter().map(|(_, field)| (*field, request.llm(*field))).collect(),
             mcp: McpField::ALL.iter().map(|(_, field)| (*field, request.mcp(*field))).collect(),
+            a2a: A2aField::ALL.iter().map(|(_, field)| (*field, request.a2a(*field))).collect(),
             openapi: operation_of(request),
             ..Self::of(request)
         };
@@ -218,6 +221,10 @@ impl Request for OwnedRequest {
 
     fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
         member(&self.mcp, field)
+    }
+
+    fn a2a(&self, field: A2aField) -> Result<Value, EvalError> {
+        member(&self.a2a, field)
     }
 
     fn openapi(&self, field: OpenApiField) -> Result<Value, EvalError> {

@@ -5,7 +5,9 @@ use std::fmt;
 use octelium_api::{core, descriptor};
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
-use crate::access::{Access, CtxNode, GrpcField, HttpField, LlmField, McpField, OpenApiField, SubjectKind, Via};
+use crate::access::{
+    A2aField, Access, CtxNode, GrpcField, HttpField, LlmField, McpField, OpenApiField, SubjectKind, Via,
+};
 
 /// The static type of an expression.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,6 +129,7 @@ pub(crate) enum Child {
     Grpc(GrpcField),
     Llm(LlmField, Ty),
     Mcp(McpField, Ty),
+    A2a(A2aField),
     OpenApi(OpenApiField, Ty),
     /// A member of the API that no supported request has.
     Absent(Ty),
@@ -143,6 +146,7 @@ impl Child {
             Self::Grpc(field) => (Access::Grpc(field), Ty::String),
             Self::Llm(field, ty) => (Access::Llm(field), ty),
             Self::Mcp(field, ty) => (Access::Mcp(field), ty),
+            Self::A2a(field) => (Access::A2a(field), Ty::String),
             Self::OpenApi(field, ty) => (Access::OpenApi(field), ty),
             Self::Absent(ty) => (Access::Absent, ty),
         }
@@ -172,6 +176,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "grpc" => Some(Child::Node(CtxNode::Grpc)),
             "llm" => Some(Child::Node(CtxNode::Llm)),
             "mcp" => Some(Child::Node(CtxNode::Mcp)),
+            "a2a" => Some(Child::Node(CtxNode::A2a)),
             "openapi" => Some(Child::Node(CtxNode::OpenApi)),
             _ => request_message().get_field_by_name(name).map(|field| Child::Absent(Ty::of_field(&field))),
         },
@@ -184,6 +189,7 @@ pub(crate) fn child(node: CtxNode, name: &str) -> Option<Child> {
             "http" => Some(Child::Node(CtxNode::Http(Via::Mcp))),
             _ => Some(Child::Mcp(McpField::named(name)?, Ty::of_field(&mcp_message().get_field_by_name(name)?))),
         },
+        CtxNode::A2a => A2aField::named(name).map(Child::A2a),
         CtxNode::OpenApi => {
             let declared = descriptor::message::<core::request_context::request::OpenApi>().get_field_by_name(name)?;
             Some(Child::OpenApi(OpenApiField::named(name)?, Ty::of_field(&declared)))
@@ -216,6 +222,7 @@ pub(crate) fn children(node: CtxNode) -> Vec<String> {
         CtxNode::Llm => return llm_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::Mcp => return mcp_message().fields().map(|field| field.name().to_owned()).collect(),
         CtxNode::OpenApi => return OpenApiField::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
+        CtxNode::A2a => &["method"],
         CtxNode::Grpc => &["http", "method", "service", "serviceFullName", "package"],
     };
     names.iter().map(|name| (*name).to_owned()).collect()

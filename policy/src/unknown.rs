@@ -20,7 +20,7 @@ impl Unknown {
     /// `ctx.request.mcp`, and `headers`, which stands for those that the request doesn't have. `ctx.api` has three parts:
     /// `api.verb` with the kind, `api.name` with the Namespace, and `api.resource` with the old one.
     ///
-    /// Wider parts are `http`, `grpc`, `llm`, `mcp` and `openapi` of the request, `grpc.method` for all of a call but its package,
+    /// Wider parts are `http`, `grpc`, `llm`, `mcp`, `a2a` and `openapi` of the request, `grpc.method` for all of a call but its package,
     /// `user` with its Groups, `profile` for what a provider tells of a new User, `service` with its Namespace, `upstream` and `time`.
     /// `marks` is a part of `session`, and `llm.call` is all of `llm` but the model.
     pub fn new(parts: Vec<&'static str>) -> Self {
@@ -76,6 +76,7 @@ impl Unknown {
             CtxNode::Grpc | CtxNode::Http(Via::Http | Via::Grpc) => self.meets("grpc"),
             CtxNode::Llm | CtxNode::Http(Via::Llm) => self.meets("llm"),
             CtxNode::Mcp | CtxNode::Http(Via::Mcp) => self.meets("mcp"),
+            CtxNode::A2a => self.meets("a2a"),
             CtxNode::OpenApi => self.meets("openapi"),
         }
     }
@@ -110,6 +111,7 @@ fn wider_parts(access: &Access) -> &'static [&'static str] {
         Access::Llm(LlmField::Model | LlmField::ProviderModels) => &["llm"],
         Access::Llm(_) => &["llm", "llm.call"],
         Access::Mcp(_) => &["mcp"],
+        Access::A2a(_) => &["a2a"],
         Access::OpenApi(_) => &["openapi"],
         Access::Subject(SubjectKind::User, path) => match path.get(1).map(|name| &**name) {
             Some("uid" | "labels" | "tags" | "annotations" | "type" | "groups" | "attrs") => &["user"],

@@ -178,6 +178,11 @@ impl Hold {
         self.reset
     }
 
+    /// Another hold in the same budget, with nothing reserved. All that it is charged is debt.
+    pub fn empty(&self) -> Self {
+        self.purse.hold_quietly(0, boot_time_ns())
+    }
+
     /// Gives back at once what is reserved beyond `to`.
     pub fn shrink(&mut self, to: u64) {
         if to < self.amount {

@@ -30,6 +30,7 @@ use url::Url;
 
 pub use super::upstreams::Upstreams;
 use super::{
+    a2a::A2aService,
     anonymous::AnonymousRoutes,
     authentication::Authentication,
     balancing::{Balancing, Named},
@@ -219,6 +220,7 @@ fn route_with(
         body,
         llm,
         mcp: mcp.ok().flatten().map(Box::new),
+        a2a: A2aService::compile(spec).map(Arc::new),
         openapi: openapi.ok().flatten().map(Arc::new),
         subrequests,
         balancing,
@@ -456,6 +458,9 @@ pub fn generated(
     if http_of(&own).is_some_and(|http| !http.error_pages.is_empty() || http.https_redirect_code != 0) {
         return Err("http.errorPages and http.httpsRedirectCode can only be set in `spec.config`".into());
     }
+    if http_of(&own).is_some_and(|http| http.a2a.is_some()) {
+        return Err("http.a2a can only be set in `spec.config`".into());
+    }
     if http_of(&own).is_some_and(|http| http.redirect_to_https) {
         return Err("http.redirectToHTTPS can only be set in `spec.config`".into());
     }
@@ -481,6 +486,10 @@ pub fn generated(
     // Inherited models, servers and guards were checked where the configurations are that they name.
     spec.config = Some(super::guards::without(octelium_api::mcp::without_servers(llm::without_models(config.clone()))));
     spec.config = spec.config.take().map(octelium_api::subrequests::without);
+    // What can't stand beside `a2a` is refused without a parent too.
+    if let Some(spec::Config { r#type: Some(spec::config::Type::Http(http)), .. }) = &mut spec.config {
+        http.a2a = octelium_api::a2a::block(&written).cloned();
+    }
     let object = Object::Service(parsed);
     let mut violations = octelium_api::validate::check(&object, std::time::UNIX_EPOCH);
     violations.extend(octelium_api::validate::unsupported(&object));

@@ -24,6 +24,9 @@ use super::{
     compile::{Upstreams, http_of, tls, upstream},
 };
 
+/// Unless it streams, an A2A agent responds only when its task is done.
+const AGENT_HEAD_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// The upstreams of a configuration, each with its weight. A Kubernetes Service is one upstream, whatever its pods.
 pub(super) fn endpoints(
     config: &Config,
@@ -42,7 +45,8 @@ pub(super) fn endpoints(
     }));
     let (tls, http, is_grpc) = (tls(config), http_of(config), mode == Mode::Grpc);
     let block = http.and_then(|http| http.timeouts).unwrap_or_default();
-    let timeouts = Timeouts::new(time(block.connect), time(block.response_head), time(block.idle));
+    let default_head = http.is_some_and(|http| http.a2a.is_some()).then_some(AGENT_HEAD_TIMEOUT);
+    let timeouts = Timeouts::new(time(block.connect), time(block.response_head).or(default_head), time(block.idle));
     let has_affinity = config.upstream.as_ref().is_some_and(|upstream| upstream.affinity.is_some());
     // A team's own list denies them too, except where an administrator has named one.
     let denies_local = upstreams.destinations.is_none()

@@ -44,7 +44,8 @@ impl super::EffectiveConfig {
     #[inline]
     pub fn translates_requests(&self, route: &super::Route) -> bool {
         self.headers.as_ref().and_then(|rules| rules.translates_requests).unwrap_or_else(|| {
-            route.edition.translates_requests() && !route.is_transparent && route.llm.is_none() && route.mcp.is_none()
+            let is_plain = route.llm.is_none() && route.mcp.is_none() && route.a2a.is_none();
+            route.edition.translates_requests() && !route.is_transparent && is_plain
         })
     }
 }

@@ -241,6 +241,7 @@ impl LlmService {
             Endpoint::Files | Endpoint::GeminiFiles | Endpoint::GeminiUpload => self.passed.contains(&Endpoint::Files),
             Endpoint::Containers | Endpoint::NewContainer => self.passed.contains(&Endpoint::Containers),
             Endpoint::Caches | Endpoint::NewCache | Endpoint::CacheLifetime => self.passed.contains(&Endpoint::Caches),
+            Endpoint::Realtime | Endpoint::ClientSecret => self.passed.contains(&Endpoint::Realtime),
             _ => !endpoint.is_passed() || self.passed.contains(&endpoint),
         }
     }

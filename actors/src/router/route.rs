@@ -14,6 +14,7 @@ use octelium_plugins::{
 use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
 use super::{
+    a2a::A2aService,
     anonymous::{AnonymousRoutes, OpenPaths},
     authentication::Authentication,
     balancing::Balancing,
@@ -91,6 +92,8 @@ pub struct Route {
     pub llm: Option<Box<LlmService>>,
     /// Set if it serves MCP.
     pub mcp: Option<Box<McpService>>,
+    /// Set if it serves an A2A agent.
+    pub a2a: Option<Arc<A2aService>>,
     /// See [`Self::balancing`].
     pub(crate) balancing: Option<Box<Balancing>>,
     /// Set if it has an OpenAPI document.

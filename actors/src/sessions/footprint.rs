@@ -30,7 +30,8 @@ impl SessionEntry {
         let rest = match self.tasks().last() {
             Some(own) => {
                 let token = self.root().bearer.as_ref().map_or(0, |_| self.root().footprint());
-                TASK_BYTES + (DECODED_FACTOR + VALUE_FACTOR) * own.grant.encoded_len() + token
+                let voice = self.voice_session().map_or(0, str::len);
+                TASK_BYTES + (DECODED_FACTOR + VALUE_FACTOR) * own.grant.encoded_len() + token + voice
             }
             None => {
                 let scope = self.credential.scope.as_ref().map_or(0, |scope| scope.encoded_len());

@@ -53,6 +53,8 @@ impl List {
 pub enum Limit {
     /// The Service doesn't take the JWT or certificate of the task's root.
     Provider,
+    /// The task is a browser's token for voice, and the request is for another route.
+    Voice,
     /// The model admits the key's User, but for another team than the key's.
     Team,
     /// One of the key's scope.
@@ -66,6 +68,7 @@ impl Limit {
     pub fn name(self) -> &'static str {
         match self {
             Self::Provider => "TASK_PROVIDER",
+            Self::Voice => "TASK_VOICE",
             Self::Team => "KEY_TEAM",
             Self::OfKey(List::Services) => "KEY_SERVICE",
             Self::OfKey(List::Models) => "KEY_MODEL",
@@ -80,6 +83,7 @@ impl Limit {
     pub fn advice(self, session: &SessionEntry) -> String {
         let advice = match self {
             Self::Provider => "This Service doesn't take the JWT or certificate that started the task. Start one with a credential that it takes.".to_owned(),
+            Self::Voice => "A client secret only opens conversations at /v1/realtime. Use a key for other requests.".to_owned(),
             Self::Team => format!("This key works only for team `{}`, which may not use this model. Use a key for a team that may.", session.credential.team),
             Self::OfKey(list) => {
                 let (noun, flag) = list.words();
@@ -119,6 +123,9 @@ fn exceeded_by(route: &Route, session: &SessionEntry, context: &Context<'_>) -> 
     if session.root().bearer.as_ref().is_some_and(|bearer| !bearer.is_taken_by(route)) {
         return Some(Limit::Provider);
     }
+    if session.voice_session().is_some() && context.request.is_some_and(|request| !is_realtime(request)) {
+        return Some(Limit::Voice);
+    }
 
     for link in session.tasks().iter().rev() {
         let lists = Lists::from(&link.grant);
@@ -130,6 +137,11 @@ fn exceeded_by(route: &Route, session: &SessionEntry, context: &Context<'_>) -> 
         return Some(Limit::OfKey(list));
     }
     (!session.credential.team.is_empty() && is_of_other_team(route, session, context)).then_some(Limit::Team)
+}
+
+fn is_realtime(request: &dyn Request) -> bool {
+    let has = |field, wanted: &str| matches!(request.llm(field), Ok(Value::String(name)) if *name == *wanted);
+    has(LlmField::Route, "REALTIME") && has(LlmField::Protocol, "OPENAI")
 }
 
 /// Its roles decide what a key administers, and the control plane decides which methods a task may call.

@@ -43,6 +43,8 @@ pub struct TaskLink {
     pub expires_unix: i64,
     /// Its own budget.
     pub limit: Option<Arc<TokenLimit>>,
+    /// Taken out of `grant`, which lists and rules show.
+    pub(super) voice_session: Option<Box<str>>,
 }
 
 /// What the entry of a task has beyond others.
@@ -127,8 +129,14 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing
     let Object::Session(Session { spec: Some(spec), status: Some(status), .. }) = object else { return None };
     let grant = status.task.as_ref().filter(|_| parent.tasks().len() < DEPTH_MAX)?;
     let (uid, expires_unix) = (Uuid::parse_str(object.uid()).ok()?.as_u128(), spec.expires_at?.seconds);
-    let link =
-        TaskLink { uid, id: object.uid().into(), grant: grant.clone(), expires_unix, limit: budget::of_task(grant) };
+    let link = TaskLink {
+        uid,
+        id: object.uid().into(),
+        grant: status::Task { voice_session: String::new(), ..grant.clone() },
+        expires_unix,
+        limit: budget::of_task(grant),
+        voice_session: (!grant.voice_session.is_empty()).then(|| grant.voice_session.as_str().into()),
+    };
     let task = TaskEntry {
         chain: parent.tasks().iter().cloned().chain([Arc::new(link)]).collect(),
         root: parent.task.as_ref().map_or(parent, |task| &task.root).clone(),

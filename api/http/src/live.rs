@@ -17,6 +17,12 @@ const EVENTS: [&str; 8] = [
 ];
 
 impl Headers {
+    /// Whether there is one `Content-Type`, which is `wanted` with any parameters.
+    pub fn has_media_type(&self, wanted: &str) -> bool {
+        let name = self.get_one("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
+        name.is_some_and(|name| name.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes()))
+    }
+
     /// Whether the body consists of the messages of a call. Its response's head may wait for the first of them, and one
     /// direction may be silent while the other isn't.
     pub fn is_call(&self) -> bool {

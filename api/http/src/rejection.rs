@@ -87,6 +87,8 @@ codes! {
     ApprovalUnavailable = "APPROVAL_UNAVAILABLE", FORBIDDEN,
     /// Too many requests are waiting for approval.
     ApprovalLimit = "APPROVAL_LIMIT", TOO_MANY_REQUESTS,
+    /// Too many tasks are running.
+    TaskLimit = "TASK_LIMIT", TOO_MANY_REQUESTS,
     /// A rule marks this request, and the caller cannot carry that mark.
     MarkRefused = "MARK_REFUSED", FORBIDDEN,
     /// The marks of the caller cannot be read or stored now.
@@ -137,6 +139,12 @@ codes! {
     McpToolUnpinned = "MCP_TOOL_UNPINNED", FORBIDDEN,
     /// The MCP session has ended, or belongs to another caller. Initialize a new one.
     McpSessionUnknown = "MCP_SESSION_UNKNOWN", NOT_FOUND,
+    /// The A2A request is invalid.
+    A2aInvalid = "A2A_INVALID", BAD_REQUEST,
+    /// The gateway doesn't serve this part of A2A.
+    A2aUnsupported = "A2A_UNSUPPORTED", BAD_REQUEST,
+    /// The caller has no such task at this agent.
+    A2aTaskUnknown = "A2A_TASK_UNKNOWN", NOT_FOUND,
     /// The endpoint doesn't serve this HTTP method.
     MethodNotAllowed = "METHOD_NOT_ALLOWED", METHOD_NOT_ALLOWED,
     /// Accept must name application/json and text/event-stream.

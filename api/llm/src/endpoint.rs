@@ -34,7 +34,7 @@ impl Protocol {
     pub fn of_path(path: &str, hint: Self) -> Self {
         match () {
             () if path.starts_with("/v1/messages") => Self::Anthropic,
-            () if path.starts_with("/v1beta/") => Self::Gemini,
+            () if path.starts_with("/v1beta/") || path.starts_with("/ws/google.") => Self::Gemini,
             () if path.starts_with("/model/") => Self::Bedrock,
             () => hint,
         }
@@ -82,6 +82,10 @@ pub enum Endpoint {
     Caches,
     NewCache,
     CacheLifetime,
+    /// A voice conversation over WebSocket: OpenAI's Realtime API, or Gemini Live.
+    Realtime,
+    /// Makes a browser's token for such a conversation.
+    ClientSecret,
 }
 
 impl Endpoint {
@@ -113,6 +117,7 @@ impl Endpoint {
             Self::NewContainer => ("CONTAINERS", "GENERATE"),
             Self::NewCache | Self::CacheLifetime => ("CACHES", "GENERATE"),
             Self::Batches => ("BATCHES", "MANAGE_BATCHES"),
+            Self::Realtime | Self::ClientSecret => ("REALTIME", "GENERATE"),
         }
     }
 
@@ -144,6 +149,11 @@ impl Endpoint {
         matches!(self, Self::Audio | Self::Images | Self::Rerank)
     }
 
+    /// Whether it is a voice conversation, or prepares one.
+    pub fn is_voice(self) -> bool {
+        matches!(self, Self::Realtime | Self::ClientSecret)
+    }
+
     /// Whether only Cohere has it.
     pub fn is_of_cohere(self) -> bool {
         matches!(self, Self::CohereChat | Self::CohereChatV1 | Self::CohereEmbed)
@@ -151,7 +161,7 @@ impl Endpoint {
 
     /// Whether providers charge for it.
     pub fn is_metered(self) -> bool {
-        self.names_model() && !matches!(self, Self::CountTokens | Self::Moderations)
+        self.names_model() && !matches!(self, Self::CountTokens | Self::Moderations | Self::ClientSecret)
     }
 
     /// Whether the model may write something.
@@ -169,7 +179,7 @@ pub struct Recognized {
     pub protocol: Protocol,
     /// What it asks for.
     pub endpoint: Endpoint,
-    /// The model's name, the ID or the word `speech` that stands in the path, escaped; empty if there is none.
+    /// The model's name, the ID, Gemini Live's version or the word `speech` that stands in the path, escaped; empty if there is none.
     pub segment: Box<str>,
     /// Whether the path asks for a stream.
     pub is_stream: bool,
@@ -206,6 +216,9 @@ impl Recognized {
                 (P::OpenAi, E::Images, "", false)
             }
             ("POST", "v1", "rerank") => (P::OpenAi, E::Rerank, "", false),
+            ("GET", "v1", "realtime") => (P::OpenAi, E::Realtime, "", true),
+            ("POST", "v1", "realtime/client_secrets") => (P::OpenAi, E::ClientSecret, "", false),
+            ("GET", "ws" | "", _) => (P::Gemini, E::Realtime, live_version(path)?, true),
             ("POST", "v1", "messages") => (P::Anthropic, E::Messages, "", false),
             ("POST", "v1", "messages/count_tokens") => (P::Anthropic, E::CountTokens, "", false),
             ("POST", "v2", "chat") => (P::OpenAi, E::CohereChat, "", false),
@@ -267,7 +280,7 @@ impl Recognized {
 
     /// Whether the model is named in the path.
     pub fn has_model(&self) -> bool {
-        if self.endpoint.is_storage() || self.endpoint.is_file_or_batch() {
+        if self.endpoint.is_storage() || self.endpoint.is_file_or_batch() || self.endpoint.is_voice() {
             return false;
         }
         matches!(self.protocol, Protocol::Gemini | Protocol::Bedrock) && !self.is_of_interactions()
@@ -278,6 +291,13 @@ impl Recognized {
     pub fn model(&self) -> Cow<'_, str> {
         percent_decode_str(&self.segment).decode_utf8_lossy()
     }
+}
+
+/// The version in the path of Gemini Live. Google's SDKs double the first slash if their base URL ends with one.
+fn live_version(path: &str) -> Option<&str> {
+    let rest = path.trim_start_matches('/').strip_prefix("ws/google.ai.generativelanguage.")?;
+    let version = rest.strip_suffix(".GenerativeService.BidiGenerateContent")?;
+    matches!(version, "v1" | "v1beta" | "v1alpha").then_some(version)
 }
 
 /// The ID in a route of a stored response.

@@ -29,6 +29,7 @@ mod refusal;
 mod rewrite;
 mod stream;
 pub mod tokens;
+pub mod voice;
 
 pub use octelium_catalog as catalog;
 pub use octelium_json::{self as json, edit};

@@ -93,7 +93,7 @@ fn is_among(name: &str, names: &[&str]) -> bool {
 
 /// Defaults are written for the target's usual API, and these routes refuse its names.
 fn lacks_defaults(endpoint: Endpoint) -> bool {
-    matches!(endpoint, Endpoint::Interactions | Endpoint::CohereChat | Endpoint::CohereChatV1)
+    matches!(endpoint, Endpoint::Interactions | Endpoint::CohereChat | Endpoint::CohereChatV1 | Endpoint::Realtime)
 }
 
 impl Overrides {

@@ -13,7 +13,7 @@ mod storage;
 
 use self::period::Period;
 pub use self::{quote::Quote, storage::Storage};
-use crate::{Prompt, Reading, Units, Usage, json::Json};
+use crate::{Media, Prompt, Reading, Units, Usage, json::Json};
 
 const MILLION: u64 = 1_000_000;
 
@@ -39,6 +39,7 @@ pub enum Kind {
     CacheRead,
     ExplicitCacheRead,
     AudioCacheRead,
+    ImageCacheRead,
     CacheWrite,
     CacheWriteHour,
     /// For an hour.
@@ -64,6 +65,7 @@ pub enum Kind {
     Query,
     Character,
     Second,
+    TextMessage,
 }
 
 impl Kind {
@@ -72,7 +74,7 @@ impl Kind {
         matches!(self, Self::Image | Self::Pixel | Self::Query | Self::Character | Self::Second)
     }
 
-    /// Whether it is the fee for storage, or for a call of a tool.
+    /// Whether it is the fee for storage, for a call of a tool, or for a text in a voice conversation.
     fn is_fee(self) -> bool {
         matches!(
             self,
@@ -82,6 +84,7 @@ impl Kind {
                 | Self::PageVisit
                 | Self::Container
                 | Self::CacheStorage
+                | Self::TextMessage
         )
     }
 
@@ -90,7 +93,7 @@ impl Kind {
         match self {
             Self::CacheRead | Self::CacheWrite | Self::GroundingInput => Some(Self::Input),
             Self::AudioInput | Self::ImageInput | Self::VideoInput => Some(Self::Input),
-            Self::ExplicitCacheRead | Self::AudioCacheRead => Some(Self::CacheRead),
+            Self::ExplicitCacheRead | Self::AudioCacheRead | Self::ImageCacheRead => Some(Self::CacheRead),
             Self::CacheWriteHour => Some(Self::CacheWrite),
             Self::Reasoning | Self::AudioOutput | Self::ImageOutput | Self::VideoOutput => Some(Self::Output),
             Self::Search(Search::Medium) => None,
@@ -337,6 +340,7 @@ impl Price {
         let parts = [
             (Kind::CacheWriteHour, take(&mut written, usage.cache_write_hour)),
             (Kind::AudioCacheRead, take(&mut read, usage.audio_cache_read)),
+            (Kind::ImageCacheRead, take(&mut read, usage.image_cache_read)),
             (Kind::ExplicitCacheRead, take(&mut read, usage.explicit_cache_read)),
             (Kind::AudioInput, take(&mut input, usage.audio_input)),
             (Kind::ImageInput, take(&mut input, usage.image_input)),
@@ -362,7 +366,8 @@ impl Price {
     }
 
     fn most_with(&self, input: u64, output: u64, prompt: Option<&Prompt>, options: Options) -> u64 {
-        let may_have_media = prompt.is_some_and(|prompt| prompt.unsized_input.is_some());
+        let is_voice = prompt.is_some_and(|prompt| prompt.media == Some(Media::Voice));
+        let may_have_media = is_voice || prompt.is_some_and(|prompt| prompt.unsized_input.is_some());
         let (mut of_input, mut of_output) = (0, 0);
         let applies = |rate: &&Rate| [Tier::Standard, options.tier].contains(&rate.tier) && rate.above < input.max(1);
         for rate in self.rates.iter().chain(self.periods.iter().flat_map(|(_, price)| &price.rates)).filter(applies) {
@@ -371,6 +376,7 @@ impl Price {
                     of_input = rate.amount.max(of_input);
                 }
                 Kind::AudioInput | Kind::VideoInput if may_have_media => of_input = rate.amount.max(of_input),
+                Kind::AudioOutput if is_voice => of_output = rate.amount.max(of_output),
                 Kind::Output | Kind::Reasoning | Kind::ImageOutput | Kind::VideoOutput => {
                     of_output = rate.amount.max(of_output);
                 }
@@ -411,6 +417,7 @@ impl Price {
             (Kind::Pixel, units.images.saturating_mul(pixels)),
             (Kind::Query, units.queries),
             (Kind::Character, units.characters),
+            (Kind::TextMessage, units.text_messages),
         ];
         let sum = sum.saturating_add(self.sum(&fees, 0, options));
         let sum = sum.saturating_add(self.sum(&[(Kind::Second, units.audio_millis)], 0, options) / 1000);

@@ -7,12 +7,16 @@ mod media;
 mod passed;
 mod spelling;
 mod tools;
+pub(crate) mod voice;
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
 pub use self::media::Media;
-pub(crate) use self::tools::{camel_case, interaction_tool_name};
 use self::{content::Content, spelling::named_members};
+pub(crate) use self::{
+    spelling::pick,
+    tools::{camel_case, interaction_tool_name},
+};
 use crate::{
     Endpoint, Protocol, Recognized, Units, end_user, form,
     json::{self, Json, Malformed, repeated},
@@ -168,6 +172,15 @@ struct Reader<'a, 'r> {
     is_limited: bool,
 }
 
+fn check_model(name: &str) -> Result<(), Invalid> {
+    let is_name = (1..=MODEL_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
+    if is_name { Ok(()) } else { Err(Invalid::Member("model", "must be a name of 1 to 256 bytes")) }
+}
+
+pub(crate) fn model_name(name: &str) -> Result<Arc<str>, Invalid> {
+    check_model(name).map(|()| name.into())
+}
+
 /// A second run of the model, which no maximum covers.
 fn is_compaction(edit: Json<'_>) -> bool {
     edit.get("type").text().is_some_and(|kind| kind.starts_with("compact"))
@@ -312,6 +325,10 @@ impl<'a, 'r> Reader<'a, 'r> {
         if self.route.endpoint.is_of_cohere() {
             return self.cohere(body);
         }
+        if self.route.endpoint.is_voice() {
+            self.voice(body)?;
+            return self.added_tools();
+        }
         let members = body.members_around(self.longest.clone()).filter(keeps);
         for member in named_members(members, self.names(), self.route.protocol) {
             match member? {
@@ -328,6 +345,11 @@ impl<'a, 'r> Reader<'a, 'r> {
         if self.route.endpoint == Endpoint::InvokeModel {
             native::maxima(body).try_for_each(|(name, value)| self.maximum(name, value))?;
         }
+        self.added_tools()
+    }
+
+    /// Reads the tools that messages have added.
+    fn added_tools(&mut self) -> Result<(), Invalid> {
         for added in std::mem::take(&mut self.content.tools) {
             added.items().chain(added.is_object().then_some(added)).try_for_each(|tool| self.tool(tool))?;
         }
@@ -512,14 +534,21 @@ impl<'a, 'r> Reader<'a, 'r> {
             Endpoint::Conversation => prompt.has_conversation = true,
             Endpoint::NewCache => prompt.model = prompt.model.strip_prefix("models/").unwrap_or(&prompt.model).into(),
             Endpoint::NewContainer => content.has_references = true,
+            Endpoint::Realtime => {
+                let usual = crate::voice::prompt(Arc::default());
+                content.has_audio = true;
+                content.unbounded = usual.unbounded;
+                prompt.units = usual.units;
+                prompt.media = usual.media;
+            }
             Endpoint::Completions => prompt.choices = prompt.choices.saturating_mul(prompt.items.max(1)),
             _ => {}
         }
-        let is_name = (1..=MODEL_BYTES_MAX).contains(&prompt.model.len()) && !prompt.model.contains(char::is_control);
-        if !is_name
-            && !matches!(route.endpoint, Endpoint::Conversation | Endpoint::NewContainer | Endpoint::CacheLifetime)
-        {
-            return Err(Invalid::Member("model", "must be a name of 1 to 256 bytes"));
+        if !matches!(
+            route.endpoint,
+            Endpoint::Conversation | Endpoint::NewContainer | Endpoint::CacheLifetime | Endpoint::Realtime
+        ) {
+            check_model(&prompt.model)?;
         }
         if content.has_too_many_texts() {
             return Err(Invalid::Member("messages", "may have at most 262144 texts"));

@@ -7,6 +7,7 @@ mod interactions;
 mod tail;
 mod tools;
 mod usage;
+mod voice;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 
@@ -103,6 +104,8 @@ pub struct Reading {
     pub(crate) is_free_refusal: bool,
     /// The size of a transcript, which shows how long its recording is at least.
     pub(crate) transcript_bytes: u64,
+    /// Whether `units` has all that is billed, so that the request adds none.
+    pub(crate) has_all_units: bool,
     /// The first bytes of speech.
     speech: Vec<u8>,
     pub(crate) tool_runs: Vec<ToolRun>,
@@ -170,6 +173,8 @@ impl Reading {
             | Endpoint::Containers
             | Endpoint::Caches
             | Endpoint::Conversation
+            | Endpoint::Realtime
+            | Endpoint::ClientSecret
             | Endpoint::StoredResponse => {}
         }
         false

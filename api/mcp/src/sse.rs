@@ -5,6 +5,9 @@ use bytes::{Bytes, BytesMut};
 /// Keeps a silent stream open.
 pub const COMMENT: Bytes = Bytes::from_static(b": keep-alive\n\n");
 
+/// After a longer line, a decoder gives up the buffer that has grown for it.
+const LONG_LINE_BYTES: usize = 64 << 10;
+
 /// An event of the type `message`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Event {
@@ -50,9 +53,15 @@ pub struct Decoder {
     data: Vec<u8>,
     event: Event,
     is_of_other_type: bool,
+    keeps_all_types: bool,
 }
 
 impl Decoder {
+    /// One that takes an event of any type for a `message`.
+    pub fn of_all_types() -> Self {
+        Self { keeps_all_types: true, ..Self::default() }
+    }
+
     /// Adds the stream's next bytes.
     pub fn push(&mut self, piece: &[u8]) {
         self.unread.extend_from_slice(piece);
@@ -71,6 +80,9 @@ impl Decoder {
                 return None;
             };
             let line = self.unread.split_to(std::mem::take(&mut self.searched) + end + 1);
+            if line.len() > LONG_LINE_BYTES.max(self.unread.len()) {
+                self.unread = BytesMut::from(&self.unread[..]);
+            }
             let (end, mut line) = line.split_last()?;
             if std::mem::replace(&mut self.is_after_return, *end == b'\r') && line.is_empty() && *end == b'\n' {
                 continue;
@@ -103,7 +115,7 @@ impl Decoder {
                 self.data.extend_from_slice(value);
                 self.data.push(b'\n');
             }
-            b"event" => self.is_of_other_type = !matches!(value, b"" | b"message"),
+            b"event" => self.is_of_other_type = !self.keeps_all_types && !matches!(value, b"" | b"message"),
             b"id" if !value.contains(&0) => self.event.id = Some(Bytes::copy_from_slice(value)),
             b"retry" => self.event.retry = str::from_utf8(value).ok().and_then(|text| text.parse().ok()),
             _ => {}

@@ -3,6 +3,7 @@
 //! A [`Noun`] lists its [`Field`]s. A [`Draft`] reads their values from a stored resource, and turns an [`Input`] into the
 //! resources to write. What no changed field stands for stays as it is. Nothing here does I/O.
 
+mod a2a;
 mod allow;
 mod budget;
 mod credential;

@@ -8,14 +8,14 @@ use octelium_api::{
 use serde_json::{Value, json};
 
 use crate::{
-    Draft, Error, Field, Noun, Type, allow, egress,
+    Draft, Error, Field, Noun, Type, a2a, allow, egress,
     field::{self, DESCRIPTION, POLICIES},
     json, route, server, upstream_auth,
 };
 
 const LONG_URL: &str = "spec.config.upstream.url";
 
-/// An API, a web application, MCP servers, or hosts for sandboxes.
+/// An API, a web application, MCP servers, an A2A agent, or hosts for sandboxes.
 pub static SERVICE: Noun = Noun {
     one_of: &["upstream", "route", "mcp-server", "egress"],
     finish,
@@ -23,7 +23,7 @@ pub static SERVICE: Noun = Noun {
         "service",
         "Service",
         Kind::Service,
-        &[&DESTINATION, &egress::FIELDS, &allow::OF_SERVICE, &upstream_auth::FIELDS, &OPTIONS],
+        &[&DESTINATION, &a2a::FIELDS, &egress::FIELDS, &allow::OF_SERVICE, &upstream_auth::FIELDS, &OPTIONS],
     )
 };
 

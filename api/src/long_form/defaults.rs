@@ -22,8 +22,8 @@ use crate::{
 
 /// Fills in what `http`, the block of `spec.config`, leaves open.
 pub(super) fn set(written: &Spec, http: &mut Http) {
-    // Providers and MCP servers are third parties, and their configurations may inherit from this one.
-    if http.llm.is_some() || http.mcp.is_some() {
+    // Providers, MCP servers and agents are third parties, and their configurations may inherit from this one.
+    if http.llm.is_some() || http.mcp.is_some() || http.a2a.is_some() {
         return;
     }
     let passes_authorization = is_authorization_the_upstreams(written, http);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    config,
+    a2a, config,
     core::service::{
         Spec,
         spec::{
@@ -79,7 +79,10 @@ pub(super) fn mount(config: &mut Config, prefix: &str, texts: &[String]) {
     }
     let is_whole_server = prefix.is_empty() && base.is_empty();
     if !is_whole_server && let Some(http) = http_of(config) {
-        http.path = Some(rewrite);
+        match &mut http.a2a {
+            Some(block) => a2a::mount(block, path),
+            None => http.path = Some(rewrite),
+        }
     }
 }
 

@@ -217,16 +217,11 @@ fn pass_through(path: &str, block: &Llm, report: &mut Report) {
     for routes in block.pass_through() {
         let name = routes.as_str_name();
         match routes {
-            PassThrough::Unset | PassThrough::Realtime => {
-                report.add(
-                    path,
-                    format!(
-                        "{name} is not supported yet; AUDIO, IMAGES, RERANK, BATCHES, FILES, CONTAINERS and CACHES are"
-                    ),
-                );
+            PassThrough::Unset => {
+                report.add(path, "takes AUDIO, IMAGES, RERANK, REALTIME, BATCHES, FILES, CONTAINERS and CACHES")
             }
             PassThrough::Batches | PassThrough::Files if block.protocol() == Protocol::Anthropic => {}
-            PassThrough::Files | PassThrough::Caches
+            PassThrough::Files | PassThrough::Caches | PassThrough::Realtime
                 if matches!(block.protocol(), Protocol::Unset | Protocol::Gemini) => {}
             PassThrough::Caches => {
                 report.add(path, "CACHES has routes of Gemini's protocol, which `protocol` shuts out")

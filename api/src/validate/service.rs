@@ -148,6 +148,7 @@ fn of_default(path: &str, http: &Http, report: &mut Report) {
         ("body", http.body.as_ref().is_some_and(config::says_how_to_read), "bodies are read"),
         ("cors", http.cors.is_some(), "browsers' questions are answered"),
         ("openapi", http.openapi.is_some(), "the operation is found"),
+        ("a2a", http.a2a.is_some(), "calls are read"),
         ("redirectToHTTPS", http.redirect_to_https, "callers are redirected"),
         ("httpsRedirectCode", http.https_redirect_code != 0, "callers are redirected"),
         ("errorPages", !http.error_pages.is_empty(), "requests can be refused"),

@@ -21,7 +21,6 @@ const FEATURES: &[(&str, &str)] = &[
     ("Service.Spec.isTLS", "TLS on a Service's own listener is"),
     ("Service.Spec.region", "regions are"),
     ("Service.Spec.deployment", "replicas of a Service are"),
-    ("Service.Spec.Config.HTTP.a2a", "A2A is"),
     ("Service.Spec.Config.ssh", "SSH upstreams are"),
     ("Service.Spec.Config.postgres", "PostgreSQL upstreams are"),
     ("Service.Spec.Config.mysql", "MySQL upstreams are"),

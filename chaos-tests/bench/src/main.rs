@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a measurement ends with its process, and so do its tasks")]
 
+mod a2a;
 mod client;
 mod console;
 mod floods;
@@ -41,7 +42,7 @@ struct Options {
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers; of --llm, only `responses` does
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "guards", "login", "scim", "names", "console", "openapi", "pool"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["soak", "floods", "telemetry", "tunnel", "mcp", "a2a", "guards", "login", "scim", "names", "console", "openapi", "pool"])]
     baseline: Option<PathBuf>,
     /// Rounds; each has one window for each gateway
     #[arg(long, default_value_t = 12, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
@@ -67,6 +68,9 @@ struct Options {
     /// Instead of the table: mode MCP beside a plain Service and LiteLLM
     #[arg(long, group = "mode")]
     mcp: bool,
+    /// Instead of the table: messages to an A2A agent beside a plain Service
+    #[arg(long, group = "mode")]
+    a2a: bool,
     /// Instead of the table: validation against OpenAPI documents beside a plain Service, and their tools beside FastMCP
     #[arg(long, groups = ["mode", "takes_binaries"])]
     openapi: bool,
@@ -150,6 +154,7 @@ async fn run(options: &Options) -> Result<()> {
         (_, Some(minutes), _) => soak::run(Duration::from_secs_f64(minutes * 60.0)).await,
         (.., Some(parts)) => llm::run(parts, options).await,
         _ if options.mcp => mcp::run(options).await,
+        _ if options.a2a => a2a::run(options).await,
         _ if options.openapi => openapi::run(options).await,
         _ if let Some(parts) = &options.pool => pool::run(parts, options).await,
         _ if options.guards => guards::run(),

@@ -20,9 +20,9 @@ use crate::{
     table::report::machine,
 };
 
-const CONNECTIONS: usize = 4;
+pub const CONNECTIONS: usize = 4;
 /// Gateways write records after they have responded.
-const AFTERMATH: Duration = Duration::from_millis(100);
+pub const AFTERMATH: Duration = Duration::from_millis(100);
 
 struct Contender<'a> {
     name: &'static str,
@@ -66,7 +66,8 @@ pub async fn run(options: &Options) -> Result<()> {
 
     let log = ours.path().join("access.log");
     println!("| Measured | Mode MCP | Beside | Ratio |\n|---|---|---|---|");
-    compare("CPU: a tool call of 1 KiB", &[&mcp, &plain, &litellm], options, &log, async |one, window| {
+    let [mcp, plain, litellm] = [&mcp, &plain, &litellm].map(|one| (one.name, one));
+    compare("CPU: a tool call of 1 KiB", &[mcp, plain, litellm], options, &log, async |one, window| {
         let (cpu, calls) = (one.process.cpu()?, server::CALLS.load(Relaxed));
         let count = one.load(one.call("create_issue", one.key), CONNECTIONS, server::RESULT, window).await?.len();
         sleep(AFTERMATH).await;
@@ -75,29 +76,23 @@ pub async fn run(options: &Options) -> Result<()> {
         Ok((one.process.cpu()? - cpu) / u32::try_from(count)?)
     })
     .await?;
-    compare(
-        "Latency: median for a filtered list of 500 tools",
-        &[&mcp, &litellm],
-        options,
-        &log,
-        async |one, window| {
-            let mut latencies = one.load(one.list(), 1, "many-tool_499", window).await?;
-            latencies.sort_unstable();
-            Ok(latencies[latencies.len() / 2])
-        },
-    )
+    compare("Latency: median for a filtered list of 500 tools", &[mcp, litellm], options, &log, async |one, window| {
+        let mut latencies = one.load(one.list(), 1, "many-tool_499", window).await?;
+        latencies.sort_unstable();
+        Ok(latencies[latencies.len() / 2])
+    })
     .await?;
     println!("\nHardware: {}.\nRounds: {}, with windows of {} ms.", machine()?, options.rounds, options.window_ms);
     Ok(())
 }
 
-/// Prints a row for each contender but the first. They take turns, in alternating order.
-async fn compare(
+/// Prints a row for each named contender but the first. They take turns, in alternating order.
+pub async fn compare<T: Copy>(
     title: &str,
-    all: &[&Contender<'_>],
+    all: &[(&'static str, T)],
     options: &Options,
     log: &Path,
-    measure: impl AsyncFn(&Contender<'_>, Duration) -> Result<Duration>,
+    measure: impl AsyncFn(T, Duration) -> Result<Duration>,
 ) -> Result<()> {
     let mut figures = vec![Vec::new(); all.len()];
     // Round 0 fills pools and caches, and doesn't count.
@@ -106,14 +101,14 @@ async fn compare(
             // Keeps a long run from filling the disk.
             fs::write(log, "")?;
             let index = if round % 2 == 0 { turn } else { all.len() - 1 - turn };
-            let figure =
-                measure(all[index], Duration::from_millis(options.window_ms)).await.context(all[index].name)?;
+            let (name, contender) = all[index];
+            let figure = measure(contender, Duration::from_millis(options.window_ms)).await.context(name)?;
             figures[index].extend((round > 0).then_some(figure.as_secs_f64() * 1e6));
         }
     }
-    for (other, theirs) in all.iter().zip(&figures).skip(1) {
+    for ((other, _), theirs) in all.iter().zip(&figures).skip(1) {
         let ratio = spread(&ratios(&figures[0], theirs), 4);
-        println!("| {title} | {:.1} µs | {}: {:.1} µs | {ratio} |", median(&figures[0]), other.name, median(theirs));
+        println!("| {title} | {:.1} µs | {other}: {:.1} µs | {ratio} |", median(&figures[0]), median(theirs));
     }
     Ok(())
 }

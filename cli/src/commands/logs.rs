@@ -363,6 +363,8 @@ fn line(record: &Value, shows_id: bool) -> String {
     let relation = if record["task"]["start"].is_object() { "starts" } else { "in" };
     cells.extend(record["task"].get("name").map(|name| format!("{relation} task {}", text(name))));
     cells.extend(http.get("operation").map(text));
+    cells.extend(["method", "state"].into_iter().filter_map(|member| http["a2a"].get(member)).map(text));
+    cells.extend(http["a2a"].get("errorCode").map(|code| format!("error {code}")));
     cells.extend(http.get("mcpService").map(|service| format!("by a tool of {}", text(service))));
     cells.extend(["method", "name"].into_iter().filter_map(|member| info["mcp"].get(member)).map(text));
     let (llm, usage) = (&info["llm"], &info["llm"]["usage"]);

@@ -47,6 +47,15 @@ fn under_a_budget_a_known_model_at_another_host_keeps_its_price() {
     assert!(printed.contains("baseModel: gpt-4o") && !printed.contains("counts as 0"), "{printed}");
 }
 
+#[test]
+fn a_realtime_model_turns_voice_on_and_keeps_its_price_for_audio() {
+    let config = "model_list: [{model_name: voice, model_info: {mode: realtime},
+      litellm_params: {model: openai/own, input_cost_per_audio_token: 0.00004}}]";
+    let printed = import(config, &[]).unwrap();
+    assert!(printed.contains("passThrough: [REALTIME]") && printed.contains(r#"audioInput: "40""#), "{printed}");
+    assert!(printed.contains("lacks `input` or `output`"), "{printed}");
+}
+
 fn pointers(value: &Value, at: &str) -> Vec<String> {
     let members = value.as_object().into_iter().flatten().map(|(key, value)| (key.replace('/', "~1"), value));
     let items = value.as_array().into_iter().flatten().enumerate().map(|(index, value)| (index.to_string(), value));

@@ -77,7 +77,7 @@ pub enum SendError {
     RequestBody(#[source] BodyError),
 }
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// One upstream connection. The stream is boxed so that one pool holds plain and TLS connections alike.

@@ -28,13 +28,15 @@ mod waker;
 mod wire;
 pub mod write_batch;
 
-pub use client::{Connect, SendError};
+pub use client::{Connect, SendError, Stream};
 pub use drain::{Drain, IN_FLIGHT_GRACE};
 pub use head::request::offered_upgrade;
 pub use lanes::Lane;
 pub use limits::{Limits, PoolLimits};
 pub use pool::Pool;
 pub use server::{Handler, MalformedRequest, ServeError, serve, serve_with_cork};
+pub use upgrade::TunnelTimeouts;
+pub use upgrade::takeover::{Switched, Takeover};
 
 /// What the HTTP/2 engine has in common with this one.
 pub mod shared {

@@ -2,6 +2,7 @@
 
 mod request_body;
 pub(crate) mod respond;
+mod shared_stream;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -25,12 +26,14 @@ use crate::head::{Scan, Scanned};
 use crate::limits::Limits;
 use crate::message_writer::{Framing, MessageWriter, WriteError};
 use crate::outbox::Outbox;
+use crate::upgrade::takeover::{Switched, Takeover};
 use crate::upgrade::{Tunnel, TunnelTimeouts, UpgradedStream};
 use crate::waker;
 use crate::wire::Wire;
 use crate::write_batch::{self, DeferredWrite};
 use octelium_http::{Body, BodyError, Headers, InterimSink, Interims, Request, Response};
 use request_body::RequestBody;
+use shared_stream::SharedStream;
 
 /// How much of an unread request body is read and dropped to keep the connection.
 const DRAIN_BYTES_MAX: usize = 64 * 1024;
@@ -348,10 +351,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             Some(Response { status: StatusCode::SWITCHING_PROTOCOLS, headers, upgrade: Some(upgrade), .. })
                 if wants_websocket || other.is_some() =>
             {
-                // Upgrades come from this engine's client alone, as HTTP/2 has none.
-                let upgrade: Box<dyn Any> = upgrade;
-                let stream = upgrade.downcast::<UpgradedStream>().map_err(|_| ServeError::Aborted)?;
-                self.switch(&headers, *stream, other.as_deref()).await
+                self.switch(&headers, upgrade, other.as_deref()).await
             }
             Some(ref mut response) => {
                 handler.sending(true);
@@ -362,11 +362,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
         }
     }
 
-    /// Answers 101, and copies bytes in both directions from then on. `other` is the protocol, unless that is WebSocket.
+    /// Answers 101, and serves the upgraded connection to its end. `other` is the protocol, unless that is WebSocket.
     async fn switch(
         &mut self,
         headers: &Headers,
-        upgrade: UpgradedStream,
+        upgrade: Box<dyn Any>,
         other: Option<&[u8]>,
     ) -> Result<AfterResponse, ServeError> {
         let mut out = self.shared.pending.take();
@@ -377,6 +377,17 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Connection<'_, IO> {
             idle_timeout: self.limits.upgraded_idle_timeout,
             half_closed_timeout: self.limits.body_idle_timeout,
             write_timeout: self.limits.write_timeout,
+        };
+
+        let upgrade = match upgrade.downcast::<Takeover>() {
+            Ok(takeover) => {
+                let buffered = std::mem::take(&mut self.shared.wire.borrow_mut().buffer);
+                let io = Box::new(SharedStream(self.shared.clone()));
+                (takeover.0)(Switched { io, buffered, idle: None }, timeouts).await;
+                return Ok(AfterResponse::Linger);
+            }
+            // Other upgrades come from this engine's client alone, as HTTP/2 has none.
+            Err(upgrade) => *upgrade.downcast::<UpgradedStream>().map_err(|_| ServeError::Aborted)?,
         };
         let mut tunnel = Tunnel::new(&mut self.shared.wire.borrow_mut(), upgrade, timeouts, other.is_none());
         let is_clean = poll_fn(|cx| tunnel.poll(&mut self.shared.wire.borrow_mut(), cx)).await?;

@@ -1,6 +1,7 @@
 //! An upgraded connection, after a 101: bytes are copied both ways until both sides have closed.
 
 mod frames;
+pub(crate) mod takeover;
 
 use std::io;
 use std::pin::Pin;
@@ -30,13 +31,13 @@ pub(crate) struct UpgradedStream {
 
 /// How long an upgraded connection may make no progress.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TunnelTimeouts {
+pub struct TunnelTimeouts {
     /// Without a byte in either direction.
-    pub(crate) idle_timeout: Duration,
+    pub idle_timeout: Duration,
     /// The same once one side has closed.
     pub(crate) half_closed_timeout: Duration,
     /// For a write without progress, while nothing moves in the other direction either.
-    pub(crate) write_timeout: Duration,
+    pub write_timeout: Duration,
 }
 
 impl UpgradedStream {

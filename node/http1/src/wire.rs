@@ -32,6 +32,22 @@ fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
     result
 }
 
+/// Reads once, and appends what has arrived to `buffer`. `bytes_max` is at most [`SCRATCH_BYTES`].
+#[inline]
+pub(crate) fn poll_append(
+    io: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+    bytes_max: usize,
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<usize>> {
+    with_scratch(|scratch| {
+        let mut space = ReadBuf::new(&mut scratch[..bytes_max]);
+        ready!(Pin::new(io).poll_read(cx, &mut space))?;
+        buffer.extend_from_slice(space.filled());
+        Poll::Ready(Ok(space.filled().len()))
+    })
+}
+
 pub(crate) struct Wire<IO> {
     pub(crate) io: IO,
     /// Read and not yet parsed.
@@ -62,12 +78,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
             }
             return pin!(self.io.read_buf(&mut self.buffer)).poll(cx);
         }
-        with_scratch(|scratch| {
-            let mut space = ReadBuf::new(scratch);
-            ready!(Pin::new(&mut self.io).poll_read(cx, &mut space))?;
-            self.buffer.extend_from_slice(space.filled());
-            Poll::Ready(Ok(space.filled().len()))
-        })
+        poll_append(&mut self.io, &mut self.buffer, SCRATCH_BYTES, cx)
     }
 
     /// Reads once and passes the bytes to `take`, which returns how many it has consumed. The rest goes into the

@@ -157,10 +157,11 @@ impl Row {
         let time = |name: &str| text(&common[name]).parse::<DateTime<Utc>>().ok();
         let (started, ended, id) = (time("startedAt")?, time("endedAt")?, text(&record["metadata"]["id"]));
         let (status, code) = (http["response"]["code"].as_u64(), text(&record["error"]["code"]));
+        let has_error = !record["grpcStatus"].is_null() || !http["a2a"]["errorCode"].is_null();
         let tone = match Outcome::of_record(record) {
             Outcome::Failed => "bad",
             Outcome::Denied | Outcome::Limited => "warn",
-            Outcome::Served if matches!(status, Some(1..400)) && record["grpcStatus"].is_null() => "good",
+            Outcome::Served if matches!(status, Some(1..400)) && !has_error => "good",
             Outcome::Served => "",
         };
         let approved = if common["reason"]["type"] == "APPROVED" { "approved" } else { "" };
@@ -175,6 +176,7 @@ impl Row {
             attempts.rev().find_map(|attempt| attempt["error"]["message"].as_str()).unwrap_or_default(),
             approved,
             text(&http["operation"]),
+            text(&http["a2a"]["method"]),
             text(&info["llm"]["model"]["requested"]),
             text(&info["mcp"]["method"]),
             text(&info["mcp"]["name"]),

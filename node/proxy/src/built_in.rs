@@ -6,7 +6,10 @@ use bytes::Bytes;
 use octelium_actors::{
     approval::{Found, Wanted},
     router::Routes,
-    sessions::SessionEntry,
+    sessions::{
+        SessionEntry,
+        voice::{Secret, SecretRequest},
+    },
 };
 use octelium_api::{core::session::status::MarkSource, user::Approval};
 use octelium_http::Response;
@@ -15,6 +18,7 @@ use super::{Now, Proxy, exchange::Exchange, respond::Rejection};
 
 pub type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Result<Response, Rejection>> + 'a>>;
 pub type SessionFuture<'a> = Pin<Box<dyn Future<Output = Result<Arc<SessionEntry>, Rejection>> + 'a>>;
+pub type SecretFuture<'a> = Pin<Box<dyn Future<Output = Result<Secret, Rejection>> + 'a>>;
 
 /// What a person is told at a Service's host.
 pub enum Notice<'a> {
@@ -80,6 +84,12 @@ pub trait BuiltInEndpoints {
         owner: String,
         marks: Vec<MarkSource>,
     ) -> Pin<Box<dyn Future<Output = Result<Vec<String>, Rejection>> + '_>>;
+
+    /// Starts a task of the exchange's caller, as a browser's token for voice.
+    fn create_client_secret(&self, exchange: &Exchange, request: SecretRequest) -> SecretFuture<'_>;
+
+    /// Tries to give such a task more time. The view of Sessions shows the result.
+    fn renew_client_secret(&self, task: String) -> Pin<Box<dyn Future<Output = ()> + '_>>;
 
     /// Sends an MCP letter to all nodes, this one included. Returns the answers of those that give one.
     fn ask_nodes(&self, letter: Vec<u8>) -> Pin<Box<dyn Future<Output = Vec<Bytes>> + '_>>;

@@ -6,6 +6,7 @@ pub mod browser;
 pub mod certificate;
 pub(crate) mod imported;
 pub mod oauth;
+pub(crate) mod owner_keys;
 pub(crate) mod query_key;
 pub mod strip_credentials;
 pub mod view_age;

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
+pub mod a2a;
 pub mod boxed;
 pub mod built_in;
 pub mod console_call;

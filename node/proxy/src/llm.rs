@@ -10,6 +10,7 @@
 //! [`own_account`] keeps a caller's own credential for its provider.
 //! [`ollama`] converts from and to Ollama's API, around all of these.
 //! [`dialect`] serves LiteLLM's callers.
+//! [`voice`] relays conversations over WebSocket.
 //! [`diagnosis`] prepares a failed attempt for the [`report`] and the [`record`].
 
 pub(crate) mod admit;
@@ -45,6 +46,7 @@ mod stream;
 pub(crate) mod telemetry;
 mod time_limit;
 pub(crate) mod view;
+pub(crate) mod voice;
 
 use std::{
     cell::{Cell, OnceCell, RefCell},
@@ -57,7 +59,7 @@ use std::{
 use http::{HeaderName, HeaderValue, header};
 use octelium_actors::router::{EffectiveConfig, Route, Routes, models::Models};
 use octelium_http::{Headers, Response};
-use octelium_llm::{Prompt, Recognized, price};
+use octelium_llm::{Endpoint, Prompt, Recognized, price};
 use octelium_policy::{Reads, Value};
 use octelium_translate::conversation::Key;
 use tokio::time::{Instant, timeout};
@@ -124,7 +126,9 @@ pub struct Call {
     pending_key: Cell<Option<String>>,
     /// Names the request for which a batch is refused.
     place: OnceCell<Box<str>>,
-    own_account: OnceCell<Box<own_account::OwnAccount>>,
+    own_account: OnceCell<Rc<own_account::OwnAccount>>,
+    /// Set for the handshake of a voice conversation.
+    voice: RefCell<Option<Box<voice::admit::State>>>,
     pub(crate) started: Instant,
     pub(crate) meter: MeterCell,
     pub(crate) report: RefCell<Report>,
@@ -155,12 +159,17 @@ impl Call {
             pending_key: Cell::new(None),
             place: OnceCell::new(),
             own_account: OnceCell::new(),
+            voice: RefCell::default(),
             started: Instant::now(),
             meter,
             report: RefCell::default(),
             guards,
             content: OnceCell::new(),
         }
+    }
+
+    fn is_voice(&self) -> bool {
+        self.route.as_ref().is_some_and(|route| route.endpoint == Endpoint::Realtime)
     }
 
     /// On whose behalf the caller says it asks, or empty.
@@ -220,12 +229,15 @@ pub(crate) async fn send(
         }
         return Box::pin(list::respond(cx, exchange)).await;
     }
-    if recognized.endpoint == octelium_llm::Endpoint::StoredResponse {
+    if recognized.endpoint == Endpoint::StoredResponse {
         approval::consume(exchange).await?;
         return Box::pin(stored::routes::respond(cx, exchange)).await;
     }
-    if recognized.endpoint == octelium_llm::Endpoint::Conversation {
+    if recognized.endpoint == Endpoint::Conversation {
         return Box::pin(stored::conversation::respond(cx, exchange)).await;
+    }
+    if matches!(recognized.endpoint, Endpoint::Realtime | Endpoint::ClientSecret) {
+        return Box::pin(voice::admit::respond(cx, exchange, reads)).await;
     }
     match dialect::fallbacks::Chain::of(cx, &exchange.request, config, reads) {
         Some(chain) => Box::pin(chain.run(exchange)).await,
@@ -363,6 +375,9 @@ pub(crate) fn respond(
         meter.budgets.iter().for_each(|held| held.add_headers(headers));
         report.is_relayed && headers.is_live() && !headers.contains_key(header::CONTENT_ENCODING)
     };
+    if let Some(opening) = voice::admit::Opening::take(&call, &response) {
+        return voice::relay::take_over(opening, guard, response);
+    }
     let lines = ollama::response::Lines::of(&call, &guard.exchange().request, &response);
     let mut response = response_guard::observe(guard, response, deadline);
     if is_stream {

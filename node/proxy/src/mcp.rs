@@ -344,7 +344,7 @@ pub(crate) fn respond(
     deadline: Option<Instant>,
 ) -> Response {
     let (id, headers) = (guard.exchange().request.id, &response.headers);
-    let has = |media_type| admit::has_media_type(headers, media_type);
+    let has = |media_type| headers.has_media_type(media_type);
     // Legacy SDKs don't read the body of an error, and end the whole session for it. Only a new token helps with a 401.
     let is_in_session = call.session.get().is_some() && !call.id().is_empty();
     if is_in_session

@@ -290,6 +290,29 @@ async fn run(
         Break(response) => return Ok(response),
     };
     let cx = RouteContext { proxy, route, routes };
+    if exchange.request.wants_upgrade
+        && let Some(response) = protocol::upgrade_early(cx, exchange)?
+    {
+        return Ok(response);
+    }
+    run_admitted(cx, exchange, now, deadline).await
+}
+
+/// Goes on with a request that was upgraded early, once its first message has come.
+pub(crate) async fn after_upgrade(cx: RouteContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
+    let deadline = Deadline::new(cx.proxy.request_timeout, None);
+    deadline.watch(pin!(run_admitted(cx, exchange, Now::read(), &deadline))).await
+}
+
+/// The stages after the caller is known.
+#[inline]
+async fn run_admitted(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    now: Now,
+    deadline: &Deadline,
+) -> Result<Response, Rejection> {
+    let RouteContext { proxy, route, .. } = cx;
     if Pressure::RefuseLarge.is_reached() {
         shed::request(&mut exchange.request)?;
     }

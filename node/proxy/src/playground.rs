@@ -124,7 +124,7 @@ impl Ending {
         self.rejection.clone().or_else(|| match &self.protocol {
             Protocol::Llm(call) => call.report.borrow().failure.clone(),
             Protocol::Mcp(call) => call.report.borrow().failure.clone(),
-            Protocol::Http | Protocol::Grpc(_) => None,
+            Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => None,
         })
     }
 

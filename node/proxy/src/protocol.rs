@@ -1,6 +1,6 @@
 //! What a Service's protocol adds to the pipeline. Each function is one step, and has an arm for each protocol.
 //!
-//! The code that all protocols share reaches `llm` and `mcp` only through this module: [`rules`] has what decisions ask,
+//! The code that all protocols share reaches `llm`, `mcp` and `a2a` only through this module: [`rules`] has what decisions ask,
 //! [`guards`] what guards ask, [`bodies`] what buffers ask, [`upstream`] what forwarding asks, and [`observe`] what records,
 //! spans and metrics do. [`service`] is about whole Services.
 //!
@@ -28,7 +28,7 @@ use octelium_policy::Reads;
 use tokio::time::Instant;
 
 use crate::{
-    Proxy, RouteContext,
+    Proxy, RouteContext, a2a,
     decision::{approval, openapi},
     exchange::{Exchange, Request},
     grpc,
@@ -52,6 +52,8 @@ pub enum Protocol {
     Llm(Rc<llm::Call>),
     /// A request to a Service's MCP endpoint.
     Mcp(Rc<mcp::Call>),
+    /// Any request to the Service of an A2A agent.
+    A2a(Rc<a2a::Call>),
 }
 
 impl Protocol {
@@ -80,6 +82,7 @@ impl Protocol {
         match self {
             Self::Llm(call) => llm::refusal::explain(call, rejection, exchange.request.id, response),
             Self::Mcp(call) => mcp::refusal::explain(call, exchange, rejection, response),
+            Self::A2a(call) => return a2a::refusal::explain(call, &exchange.request, rejection, response),
             Self::Http | Self::Grpc(_) => return false,
         }
         true
@@ -90,7 +93,7 @@ impl Protocol {
     pub(crate) fn probe(&self) -> Option<Response> {
         match self {
             Self::Llm(call) => llm::probe(call),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => None,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => None,
         }
     }
 
@@ -98,7 +101,7 @@ impl Protocol {
     pub(crate) fn sent_path(&self) -> Option<&str> {
         match self {
             Self::Mcp(call) => call.sent_path.as_deref(),
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => None,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => None,
         }
     }
 }
@@ -120,7 +123,7 @@ pub(crate) fn check(
     recognize(request, route);
     match request.protocol {
         Protocol::Mcp(_) => mcp::admit::check_origin(request, route, routes)?,
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {}
     }
     match &route.llm {
         Some(_) => llm::admit::take_key(request, verifier, routes),
@@ -137,10 +140,20 @@ fn recognize(request: &mut Request, route: &Route) {
     if let (Some(service), Protocol::Http) = (&route.mcp, &request.protocol) {
         mcp::admit::recognize(request, service);
     }
+    if let Some(service) = &route.a2a {
+        a2a::admit::recognize(request, service);
+    }
     if let Some(api) = &route.openapi
         && request.protocol.follows_openapi()
     {
         request.operation = openapi::find(request, &request.target, api);
+    }
+}
+
+/// Has the gateway's own check of an upstream go to the path that a caller's request would reach.
+pub(crate) fn before_check(request: &mut Request, route: &Route) {
+    if let Some(service) = &route.a2a {
+        a2a::admit::recognize(request, service);
     }
 }
 
@@ -152,7 +165,15 @@ pub(crate) fn before_refusal(request: &mut Request, routes: &Routes, rejection: 
     }
     match &request.protocol {
         Protocol::Mcp(call) => mcp::admit::before_refusal(&call.clone(), request, rejection),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {}
+    }
+}
+
+/// The 101 for a WebSocket that can be decided only with its first message.
+pub(crate) fn upgrade_early(cx: RouteContext<'_>, exchange: &Exchange) -> Result<Option<Response>, Rejection> {
+    match &exchange.request.protocol {
+        Protocol::Llm(call) => llm::voice::admit::upgrade_early(cx, call, exchange),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) | Protocol::A2a(_) => Ok(None),
     }
 }
 
@@ -170,7 +191,7 @@ pub(crate) async fn read(cx: RouteContext<'_>, exchange: &mut Exchange, reads: R
             };
             Box::pin(reading).await
         }
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) | Protocol::A2a(_) => {
             read_body(Some(proxy), exchange, route, reads).await
         }
     }
@@ -198,6 +219,7 @@ pub(crate) async fn read_body(
                 return Ok(());
             }
         }
+        Protocol::A2a(call) => Box::pin(a2a::admit::read(call.clone(), exchange)).await?,
         Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {}
     }
     if route.mode == Mode::Grpc {
@@ -218,7 +240,7 @@ pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveCon
         Some(config) => Some(Ok(Some(config.clone()))),
         None => match &request.protocol {
             Protocol::Mcp(call) => call.config.get().cloned(),
-            Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => None,
+            Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => None,
         },
     }
 }
@@ -232,6 +254,7 @@ pub(crate) async fn review(
     match exchange.request.protocol.clone() {
         Protocol::Llm(call) => Box::pin(llm::review(cx, &call, exchange, config)).await,
         Protocol::Mcp(call) => Box::pin(mcp::approval::review(cx, &call, exchange, config)).await,
+        Protocol::A2a(call) => Box::pin(a2a::review(cx, &call, exchange)).await.map(|()| None),
         Protocol::Http | Protocol::Grpc(_) => Ok(None),
     }
 }
@@ -250,6 +273,9 @@ pub(crate) async fn send(
         }
         Protocol::Mcp(call) => {
             return Box::pin(mcp::send(cx, call.clone(), exchange, config)).await;
+        }
+        Protocol::A2a(call) => {
+            return Box::pin(a2a::send(cx, call.clone(), exchange, config)).await;
         }
         // A call is open from here on: its response's head may come only with the last message.
         Protocol::Grpc(_) if !exchange.outcome.is_background => {
@@ -293,7 +319,7 @@ pub(crate) async fn send(
 pub(crate) fn adapt(exchange: &Exchange, response: &mut Response) {
     match &exchange.request.protocol {
         Protocol::Mcp(call) => mcp::refusal::adapt(call, exchange, response),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {}
     }
 }
 
@@ -302,7 +328,7 @@ pub(crate) fn adapt(exchange: &Exchange, response: &mut Response) {
 pub(crate) fn recording<'a>(exchange: &'a Exchange, response: &'a mut Response) -> Option<LocalBoxFuture<'a, ()>> {
     match &exchange.request.protocol {
         Protocol::Llm(call) => Some(Box::pin(call.content.get()?.clone().response(call.route.as_ref(), response))),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) => None,
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) | Protocol::A2a(_) => None,
     }
 }
 
@@ -315,7 +341,7 @@ pub(crate) fn conversion<'a>(
 ) -> Option<LocalBoxFuture<'a, ()>> {
     let call = match &exchange.request.protocol {
         Protocol::Llm(call) if call.ollama.is_some() => call.clone(),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => return None,
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) | Protocol::A2a(_) => return None,
     };
     Some(Box::pin(llm::ollama::response::convert_whole(call, exchange, response, deadline)))
 }
@@ -326,6 +352,7 @@ pub(crate) fn respond(mut guard: ResponseGuard, response: Response, deadline: Op
     match guard.exchange().request.protocol.clone() {
         Protocol::Llm(call) => llm::respond(call, guard, response, deadline),
         Protocol::Mcp(call) => mcp::respond(call, guard, response, deadline),
+        Protocol::A2a(call) => a2a::refusal::observe(call, guard, response, deadline),
         Protocol::Http => response_guard::observe(guard, response, deadline),
         Protocol::Grpc(call) => {
             guard.exchange().guard.iter().for_each(|guard| guard.set_kind(Kind::Stream));
@@ -349,6 +376,6 @@ pub(crate) fn finish(exchange: &mut Exchange) {
             mcp::finish(call, &mut exchange.outcome);
             exchange.outcome.upstream_id = mcp::record::take_server_id(call);
         }
-        Protocol::Http | Protocol::Grpc(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {}
     }
 }

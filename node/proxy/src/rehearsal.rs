@@ -155,7 +155,7 @@ impl Means<'_> {
         let reads = in_flight::reads(exchange.session(), route);
         match exchange.request.protocol.clone() {
             Protocol::Mcp(call) => mcp::rehearsal::read(call, self, exchange, question, seen).await,
-            Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {
+            Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {
                 protocol::read_body(None, exchange, route, reads).await?;
                 if let Some(api) = route.openapi.as_ref().filter(|api| !api.is_shadow) {
                     seen.obstacle = openapi::enforce(exchange, route, api).await.err();

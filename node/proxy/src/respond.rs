@@ -189,18 +189,18 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     }
     match &exchange.request.protocol {
         Protocol::Llm(_) | Protocol::Mcp(_) => {}
-        Protocol::Http
+        Protocol::Http | Protocol::A2a(_)
             if let Some(link) = link.filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
         {
             user_token::explain(rejection, link, exchange.request.error_format, &mut response)
         }
-        Protocol::Http
+        Protocol::Http | Protocol::A2a(_)
             if let Some(message) =
                 told(rejection).filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
         {
             tell(&mut response, rejection, &message, &exchange.request)
         }
-        Protocol::Http | Protocol::Grpc(_) => explain(
+        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => explain(
             &mut response,
             rejection.code,
             str::from_utf8(id.as_flattened()).unwrap_or_default(),

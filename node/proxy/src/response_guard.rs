@@ -95,6 +95,20 @@ impl ResponseGuard {
         guarded
     }
 
+    /// Notes a 101 whose connection the holder of the guard serves itself.
+    pub(crate) fn switch_protocols(&mut self) {
+        self.0.summary.status = Some(http::StatusCode::SWITCHING_PROTOCOLS.as_u16());
+        self.0.stopwatch.responded();
+        self.0.exchange.guard.iter().for_each(|guard| guard.set_kind(Kind::Stream));
+    }
+
+    /// Writes the opening record of such a connection. It needs the decision, which may come after the 101.
+    pub(crate) fn open_stream(&mut self) {
+        let Guarded { log, exchange, summary, .. } = &mut *self.0;
+        exchange.request.timeline.responded();
+        log.open_stream(exchange, summary);
+    }
+
     pub fn exchange(&mut self) -> &mut Exchange {
         &mut self.0.exchange
     }

@@ -8,6 +8,7 @@ use octelium_actors::{
     access::ANONYMOUS,
     approval::{Found, Wanted},
     router::Routes,
+    sessions::voice::SecretRequest,
 };
 use octelium_api::{core::session::status::MarkSource, user::Approval};
 use octelium_consensus::question::Question;
@@ -16,12 +17,12 @@ use octelium_control::{
     marks::MarkError, oauth2, user_tokens::CLIENT_PREFIX,
 };
 use octelium_http::{
-    Body, CollectError, Response,
+    Body, CollectError, Detail, Response,
     occupancy::{Occupancy, WhenFull},
 };
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Now, Proxy,
-    built_in::{BuiltInEndpoints, Notice, ResponseFuture, SessionFuture},
+    built_in::{BuiltInEndpoints, Notice, ResponseFuture, SecretFuture, SessionFuture},
     decision::authorize,
     exchange::{Caller, Exchange},
     grpc,
@@ -307,6 +308,30 @@ impl BuiltInEndpoints for ControlEndpoints {
         Box::pin(self.about_marks(true, async move { control.mark(&owner, &marks).await }))
     }
 
+    fn create_client_secret(&self, exchange: &Exchange, request: SecretRequest) -> SecretFuture<'_> {
+        let control = self.control.clone();
+        let caller = exchange.caller.clone();
+        let from = client_of(exchange);
+        Box::pin(async move {
+            let Caller { session, token } =
+                caller.ok_or_else(|| Rejection::new(Code::Unauthenticated, "no Session"))?;
+            let creating = async move { control.create_client_secret(session, token.id, &from, request).await };
+            let created = self.run(true, creating).await;
+            created
+                .map_err(|error| Rejection::new(Code::ControlUnavailable, error.to_string()))?
+                .map_err(|error| refused_secret(&error))
+        })
+    }
+
+    fn renew_client_secret(&self, task: String) -> Pin<Box<dyn Future<Output = ()> + '_>> {
+        let control = self.control.clone();
+        Box::pin(async move {
+            if let Ok(Err(error)) = self.run(true, async move { control.renew_client_secret(&task).await }).await {
+                tracing::debug!(%error, "the task of a conversation wasn't renewed");
+            }
+        })
+    }
+
     fn page(&self, notice: Notice<'_>, decision: &str) -> Response {
         portal::notice(&self.control, notice, decision)
     }
@@ -355,6 +380,19 @@ impl BuiltInEndpoints for ControlEndpoints {
     ) -> ResponseFuture<'a> {
         Box::pin(self.respond(proxy, exchange, routes, now))
     }
+}
+
+fn refused_secret(error: &octelium_control::Rejection) -> Rejection {
+    let (code, more) = match error.code() {
+        tonic::Code::InvalidArgument => (Code::PromptInvalid, ""),
+        tonic::Code::PermissionDenied => (Code::Denied, ""),
+        tonic::Code::Unauthenticated => (Code::SessionRevoked, ""),
+        tonic::Code::ResourceExhausted => {
+            (Code::TaskLimit, ". Each client secret is a task, so ask for fewer `expires_after.seconds`")
+        }
+        _ => return Rejection::new(Code::ControlUnavailable, error.to_string()),
+    };
+    Rejection::new(code, error.to_string()).with_detail(Detail::Advice(format!("{error}{more}")))
 }
 
 pub(super) async fn read_form(exchange: &mut Exchange, bytes_max: usize) -> Result<Bytes, Rejection> {

@@ -1,5 +1,6 @@
 //! The set-ups of single features that several test binaries need. Each module has the path of the tests that it serves.
 
+pub mod a2a;
 pub mod archive;
 pub mod cache;
 pub mod client_certificates {

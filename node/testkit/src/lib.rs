@@ -32,6 +32,7 @@ pub mod skip;
 mod tier;
 pub mod translated;
 pub mod upstream;
+pub mod voice;
 
 use std::time::{Duration, Instant};
 

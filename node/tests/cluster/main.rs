@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
+mod a2a;
 mod affinity;
 mod applications {
     mod addresses;
@@ -228,6 +229,7 @@ mod tunnels {
     mod reaching;
     mod serving;
 }
+mod voice;
 mod weights;
 #[cfg(all(feature = "lua", feature = "opa"))]
 mod why;

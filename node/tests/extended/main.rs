@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
+mod a2a;
 mod applications;
 mod archive;
 mod audio;
@@ -73,6 +74,7 @@ mod task_lifecycle;
 mod telemetry;
 mod token_exchange;
 mod vault;
+mod voice;
 mod year;
 mod zones;
 

@@ -37,5 +37,6 @@ mod transparency;
 mod tunnels {
     mod nat;
 }
+mod voice;
 
 use octelium_testkit::{self as support, fixtures, ports};

@@ -24,6 +24,7 @@ enum Node {
     Grpc,
     Llm,
     Mcp,
+    A2a,
     Http,
     /// Apart from other maps, as one header is found without building the map.
     Headers,
@@ -169,7 +170,8 @@ fn keys<'a>(node: &'a Node, context: &Context<'a>) -> Vec<&'a str> {
     let of_map = |map: &'a policy::Map| map.iter().map(|(key, _)| &**key).collect();
     match node {
         Node::Root => vec!["request", "session", "user", "groups", "device", "claims", "service", "namespace"],
-        Node::Request => vec!["ip", "http", "grpc", "llm", "mcp"],
+        Node::Request => vec!["ip", "http", "grpc", "llm", "mcp", "a2a"],
+        Node::A2a => vec!["method"],
         Node::Mcp => ["http"].into_iter().chain(policy::McpField::ALL.iter().map(|(name, _)| *name)).collect(),
         Node::Llm => ["http"].into_iter().chain(policy::LlmField::ALL.iter().map(|(name, _)| *name)).collect(),
         Node::Grpc => vec!["http", "service", "serviceFullName", "method", "package"],
@@ -225,12 +227,16 @@ impl Builder<'_> {
             (Node::Request, "grpc", Some(_)) => Ok(self.tables.outer(key)),
             (Node::Request, "llm", _) if request.llm(policy::LlmField::Protocol).is_ok() => self.table(Node::Llm),
             (Node::Request, "mcp", _) if request.mcp(policy::McpField::IsNotification).is_ok() => self.table(Node::Mcp),
+            (Node::Request, "a2a", _) if request.a2a(policy::A2aField::Method).is_ok() => self.table(Node::A2a),
             (Node::Request, "http", None) | (Node::Grpc | Node::Llm | Node::Mcp, "http", _) => {
                 Ok(self.tables.outer(key))
             }
             (Node::Mcp, ..) => {
                 let value = policy::McpField::named(key).and_then(|field| request.mcp(field).ok());
                 value.map_or(Ok(Nil), |value| self.value(&value))
+            }
+            (Node::A2a, "method", _) => {
+                request.a2a(policy::A2aField::Method).map_or(Ok(Nil), |value| self.value(&value))
             }
             (Node::Llm, ..) => {
                 let value = policy::LlmField::named(key).and_then(|field| request.llm(field).ok());

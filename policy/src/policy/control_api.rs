@@ -131,8 +131,8 @@ fn is_exclusive(access: &Access) -> bool {
         | Access::QueryParam(via, _)
         | Access::Whole(CtxNode::Http(via)) => *via != Via::Grpc,
         Access::Subject(kind, _) => matches!(kind, SubjectKind::Api | SubjectKind::Upstream),
-        Access::Whole(node) => matches!(node, CtxNode::Llm | CtxNode::Mcp | CtxNode::OpenApi),
-        Access::Llm(_) | Access::Mcp(_) | Access::OpenApi(_) | Access::Absent => true,
+        Access::Whole(node) => matches!(node, CtxNode::Llm | CtxNode::Mcp | CtxNode::A2a | CtxNode::OpenApi),
+        Access::Llm(_) | Access::Mcp(_) | Access::A2a(_) | Access::OpenApi(_) | Access::Absent => true,
         Access::Ip | Access::Grpc(_) | Access::Attrs(_) => false,
     }
 }

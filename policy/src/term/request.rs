@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use octelium_api::name::API_SERVICE;
 
 use crate::{
-    Budget, EvalError, Grpc, LlmField, McpField, Value,
+    A2aField, Budget, EvalError, Grpc, LlmField, McpField, Value,
     access::{Access, CtxNode, GrpcField, HttpField, Input, SubjectKind, Via},
     condition,
     eval::Interpreter,
@@ -31,6 +31,9 @@ const MCP_READS: [&str; 15] = [
     "completion/complete",
     "logging/setLevel",
 ];
+
+/// The methods of A2A that change nothing at an agent, although they are sent with `POST`.
+const A2A_READS: [&str; 4] = ["GetTask", "ListTasks", "SubscribeToTask", "GetExtendedAgentCard"];
 
 static SERVICE_NAME: LazyLock<Access> =
     LazyLock::new(|| Access::Subject(SubjectKind::Service, vec!["metadata".into(), "name".into()]));
@@ -72,6 +75,9 @@ pub(super) fn writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, Eval
     }
     let is_inference = |operation: &str| !operation.starts_with("MANAGE_") && operation != "OPERATION_UNSET";
     if is(&Access::Llm(LlmField::Operation), input, budget, is_inference)? {
+        return Ok(false);
+    }
+    if is(&Access::A2a(A2aField::Method), input, budget, |method| A2A_READS.contains(&method))? {
         return Ok(false);
     }
 
@@ -145,6 +151,7 @@ fn is_of_other_kind(access: &Access, input: Input<'_>) -> bool {
         Access::Mcp(_) => lacks(CtxNode::Mcp),
         Access::Llm(_) => lacks(CtxNode::Llm),
         Access::Grpc(_) => lacks(CtxNode::Grpc),
+        Access::A2a(_) => lacks(CtxNode::A2a),
         Access::OpenApi(_) => lacks(CtxNode::OpenApi),
         Access::Http(via, _) | Access::Header(via, _) | Access::QueryParam(via, _) => match via {
             // A gRPC call has a path and headers too, which the requirement may have meant.

@@ -92,7 +92,8 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
             block::PassThrough::Files => Some(Endpoint::Files),
             block::PassThrough::Containers => Some(Endpoint::Containers),
             block::PassThrough::Caches => Some(Endpoint::Caches),
-            block::PassThrough::Unset | block::PassThrough::Realtime => None,
+            block::PassThrough::Realtime => Some(Endpoint::Realtime),
+            block::PassThrough::Unset => None,
         });
         LlmService {
             passed: passed.collect(),

@@ -170,6 +170,8 @@ pub(super) fn compile(block: &llm::Price, path: &str) -> Result<Price, Violation
         (Kind::Output, rate("output", &block.output)?),
         (Kind::CacheRead, rate("cacheRead", &block.cache_read)?),
         (Kind::CacheWrite, rate("cacheWrite", &block.cache_write)?),
+        (Kind::AudioInput, rate("audioInput", &block.audio_input)?),
+        (Kind::AudioOutput, rate("audioOutput", &block.audio_output)?),
         (Kind::Second, parsed("minute", &block.minute)?.map(|amount| of_one(amount) / 60)),
         (Kind::Character, parsed("characters", &block.characters)?),
         (Kind::Image, parsed("image", &block.image)?.map(of_one)),

@@ -4,12 +4,13 @@ use super::{Kind, Period, Price, Rate, Search, SearchUnit, Tier};
 use crate::json::Json;
 
 /// The beginnings of the keys of rates. `_above_200k_tokens` and a tier may follow.
-const KINDS: [(&str, Kind); 26] = [
+const KINDS: [(&str, Kind); 28] = [
     ("input_cost_per_token", Kind::Input),
     ("output_cost_per_token", Kind::Output),
     ("cache_read_input_token_cost", Kind::CacheRead),
     ("explicit_cache_read_input_token_cost", Kind::ExplicitCacheRead),
     ("cache_read_input_audio_token_cost", Kind::AudioCacheRead),
+    ("cache_read_input_image_token_cost", Kind::ImageCacheRead),
     ("cache_creation_input_token_cost_above_1hr", Kind::CacheWriteHour),
     ("cache_creation_input_token_cost_above_12hr", Kind::CacheWriteHour),
     ("cache_creation_input_token_cost", Kind::CacheWrite),
@@ -31,6 +32,7 @@ const KINDS: [(&str, Kind); 26] = [
     ("input_cost_per_query", Kind::Query),
     ("input_cost_per_character", Kind::Character),
     ("input_cost_per_second", Kind::Second),
+    ("input_cost_per_text_message", Kind::TextMessage),
 ];
 /// The kinds for which tables often repeat the rate for text.
 pub(super) const COPIED: [Kind; 4] = [Kind::Reasoning, Kind::ImageInput, Kind::AudioInput, Kind::VideoInput];
@@ -164,7 +166,7 @@ impl Price {
     /// Tables state some prices twice, such as by tokens and by images. An empty `mode` allows any unit.
     pub(super) fn drop_repeated_rates(&mut self, mode: &[u8]) {
         // With other models, seconds are those of computing.
-        let is_audio = matches!(mode, b"" | b"audio_speech" | b"audio_transcription");
+        let is_audio = matches!(mode, b"" | b"audio_speech" | b"audio_transcription" | b"realtime");
         self.rates.retain(|rate| is_audio || !matches!(rate.kind, Kind::Character | Kind::Second));
         // A copy of the rate for text lacks its variants for tiers and long prompts.
         self.is_as_text = COPIED.map(|kind| {

@@ -19,9 +19,9 @@ impl Price {
     /// Whether it says what such a request costs. Rates for seconds and characters say nothing of a chat.
     pub fn covers(&self, media: Option<&Media>) -> bool {
         let applies = |kind| match kind {
-            Kind::Second => matches!(media, Some(Media::Transcription { .. } | Media::Speech)),
+            Kind::Second => matches!(media, Some(Media::Transcription { .. } | Media::Speech | Media::Voice)),
             Kind::Character => media == Some(&Media::Speech),
-            _ => true,
+            kind => !kind.is_fee(),
         };
         self.request > 0 || self.rates.iter().any(|rate| rate.amount > 0 && applies(rate.kind)) || !self.is_by_unit()
     }
@@ -42,6 +42,10 @@ impl Price {
 impl Quote<'_> {
     /// What the provider bills apart from tokens: by its response, or else by the request.
     pub(super) fn units(self, reading: &Reading) -> Units {
+        if reading.has_all_units || self.prompt.media == Some(Media::Voice) {
+            return reading.units;
+        }
+
         let mut units = reading.units.or(&self.prompt.units);
         // A model that says why it has stopped may have made no image.
         if matches!(self.prompt.media, Some(Media::Images { .. })) && reading.finish_reason().is_some() {
@@ -84,6 +88,7 @@ impl Quote<'_> {
                 usage.image_output = each.saturating_mul(units.images).min(TOKENS_MAX);
             }
             Media::Rerank => {}
+            Media::Voice => return None,
         }
         usage.output += usage.audio_output + usage.image_output;
         Some(usage)
@@ -100,6 +105,10 @@ impl Quote<'_> {
     pub(super) fn with_modalities(self, mut usage: Usage, reading: &Reading) -> Usage {
         let made = usage.output.saturating_sub(usage.reasoning);
         match self.prompt.media {
+            // Of a transcription within a conversation, only the duration may be known.
+            Some(Media::Transcription { .. }) if reading.has_all_units && usage == Usage::default() => {
+                usage = self.media_usage(reading).unwrap_or(usage);
+            }
             Some(Media::Transcription { .. }) if usage.audio_input == 0 => usage.audio_input = usage.input,
             Some(Media::Speech) if usage.audio_output == 0 => usage.audio_output = made,
             Some(Media::Images { .. }) if usage.image_output == 0 && reading.units.images > 0 => {

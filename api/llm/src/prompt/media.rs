@@ -38,6 +38,8 @@ pub enum Media {
     },
     /// Its unit is the query.
     Rerank,
+    /// A voice conversation, which some providers sell by the second.
+    Voice,
 }
 
 /// The fields of a form or the members of JSON.

@@ -28,6 +28,22 @@ pub(super) fn named_members<'a>(
     })
 }
 
+/// The same as an array, in the order of `names`.
+pub(crate) fn pick<'a, const N: usize>(
+    members: impl Iterator<Item = Member<'a>>,
+    names: &'static [&'static str; N],
+    protocol: Protocol,
+) -> Result<[Json<'a>; N], Invalid> {
+    let mut found = [Json::default(); N];
+    for member in named_members(members, names, protocol) {
+        let (name, value) = member?;
+        if let Some(index) = names.iter().position(|known| *known == name) {
+            found[index] = value;
+        }
+    }
+    Ok(found)
+}
+
 fn is_second_spelling(key: &[u8], name: &str, protocol: Protocol) -> bool {
     match protocol {
         Protocol::Gemini => is_snake_case(key, name),

@@ -18,6 +18,8 @@ pub struct Usage {
     pub cache_read: u64,
     /// Of that, sound.
     pub audio_cache_read: u64,
+    /// Of that, images in a voice conversation.
+    pub image_cache_read: u64,
     /// Of that, what the caller had asked Alibaba to cache.
     pub explicit_cache_read: u64,
     /// Of the input, what was written to the cache.
@@ -69,6 +71,8 @@ pub struct Units {
     pub characters: u64,
     /// Sound that was transcribed or spoken.
     pub audio_millis: u64,
+    /// Texts that the caller has sent in a voice conversation.
+    pub text_messages: u64,
 }
 
 impl Units {

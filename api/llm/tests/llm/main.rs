@@ -26,3 +26,4 @@ mod routes;
 mod streams;
 mod support;
 mod usage;
+mod voice;

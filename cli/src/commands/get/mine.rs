@@ -62,12 +62,16 @@ fn name(service: &Service) -> &str {
 fn row(service: &Service, site: &Site) -> Vec<String> {
     let (name, spec) = (name(service), service.spec.unwrap_or_default());
     let metadata = service.metadata.clone().unwrap_or_default();
-    let hosts = service.status.iter().flat_map(|status| status.egress.clone());
+    let hosts = match service.status.as_ref().map_or(&[][..], |status| &status.egress) {
+        [] => String::new(),
+        [first, second, more @ ..] if !more.is_empty() => format!(",{first},{second} and {} more", more.len()),
+        few => format!(",{}", few.join(",")),
+    };
     vec![
         name.strip_suffix(".default").unwrap_or(name).to_owned(),
         if spec.r#type() == Type::Unset { "" } else { spec.r#type().as_str_name() }.to_owned(),
         if spec.is_public { "login" } else { "private" }.to_owned(),
-        [site.url(name, spec.is_public)].into_iter().chain(hosts).collect::<Vec<_>>().join(","),
+        site.url(name, spec.is_public) + &hosts,
         if metadata.description.is_empty() { metadata.display_name } else { metadata.description },
     ]
 }

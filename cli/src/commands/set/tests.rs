@@ -12,10 +12,11 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "service",
         "upstream=http://a",
-        "upstream=http://b,http://c route=/x=http://b,/x=http://c open-route=/hook web=true mcp=true \
+        "upstream=http://b,http://c route=/x=http://b,/x=http://c open-route=/hook web=true mcp=true a2a=true \
       secret=token rate-limit=1/second policy=p hostname=a.test openapi=doc",
     ),
     ("service", "upstream=http://a secret=token", "secret-header=X-Key secret-user=ann"),
+    ("service", "upstream=http://a a2a=true", "a2a-endpoint=/rpc a2a-card=/card.json"),
     ("service", "mcp-server=aa=http://a", "mcp-server=aa=http://b,bb=http://c"),
     ("service", "egress=pip", "egress=pip,github,npm,cargo,go,a.test writable=true approve-writes=true"),
     ("route", "upstream=http://a", "upstream=http://b anonymous=true with-secret=true rate-limit=1/second"),

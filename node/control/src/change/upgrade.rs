@@ -120,6 +120,7 @@ pub(crate) fn of_object(state: &State, object: &Object) -> Option<(Level, String
     let in_expressions = |text| in_rules(text) || spec.is_some_and(|spec| has(spec.encode_to_vec(), text));
     let without_field = [
         (in_expressions(OPERATION), Level::APPROVALS, "`ctx.request.openapi` in an expression"),
+        (in_expressions("request.a2a"), Level::AGENTS, "`ctx.request.a2a` in an expression"),
         (in_expressions("status.mark"), Level::TASKS, "`ctx.session.status.marks` in an expression"),
         (in_expressions("status.task"), Level::TASKS, "`ctx.session.status.task` in an expression"),
         (in_expressions("providerModels"), Level::SCOPES, "`ctx.request.llm.providerModels` in an expression"),

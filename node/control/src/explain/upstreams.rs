@@ -18,10 +18,10 @@ use octelium_actors::{
         Route, Routes,
         compile::{self, Namespaces, Upstreams},
     },
-    symptom::{Probe, Probed},
+    symptom::{self, Probe, Probed},
 };
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, a2a,
     control::{CheckServiceRequest, CheckServiceResponse},
     core::service::{Spec, spec::Mode},
     long_form::routes,
@@ -82,6 +82,9 @@ pub(crate) async fn check(
     match route.mode {
         Mode::Llm => return Err(refused(&format!("serves models; run `octeliumctl check models {name}`"))),
         Mode::Mcp => return Err(refused("serves tools; run `octeliumctl check`")),
+        _ if route.a2a.is_some() && !path.is_empty() => {
+            return Err(refused("is an agent, whose card is checked; leave out the path"));
+        }
         _ => {}
     }
 
@@ -127,7 +130,11 @@ fn probes_of(spec: &Spec, route: &Route, path: &str, is_lent: bool) -> Vec<Probe
     for (prefix, config) in configs.into_iter().filter(|(_, config)| config.direct.is_none()) {
         let mut url = url::Url::parse("http://localhost").expect("it is a URL");
         url.set_path(&format!("{}/", prefix.unwrap_or_default()));
-        let target = if path.is_empty() { url.path() } else { path };
+        let target = match path {
+            "" if route.a2a.is_some() => a2a::CARD_PATH,
+            "" => url.path(),
+            path => path,
+        };
 
         let count = config.delivery.as_ref().map_or(config.upstream.iter().len(), |delivery| delivery.endpoints.len());
         all.extend((0..count).map(|endpoint| Probe {
@@ -175,6 +182,12 @@ impl Check<'_> {
         let send = |probe| probes::probe_endpoint(self.inner, self.compiler.routes.clone(), route.clone(), probe);
 
         let mut probed = send(probe.clone()).await?;
+        if route.a2a.is_some() {
+            // Callers get the card with the gateway's address, and no redirect.
+            probed.symptom.take_if(|it| it.kind == symptom::Kind::InternalLink);
+            return Some(probed);
+        }
+
         for _ in 0..REDIRECTS_MAX {
             let stays = |target: &String| {
                 target.len() <= PATH_BYTES_MAX

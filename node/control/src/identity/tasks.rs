@@ -2,6 +2,7 @@
 //!
 //! `start` makes one, from the `grant` that its parent can give and within the `limits`. `admission` says who may call these methods and
 //! what else a task may call, and `seeker` whose tasks a caller finds. The planner ends a task with its parent.
+//! `voice` starts and renews those that are browsers' tokens.
 
 mod admission;
 mod endpoints;
@@ -9,6 +10,7 @@ mod grant;
 mod limits;
 mod seeker;
 mod start;
+mod voice;
 
 use std::sync::Arc;
 

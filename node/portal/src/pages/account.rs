@@ -31,7 +31,8 @@ struct Services {
     frame: Frame,
     /// Those of mode WEB.
     applications: Vec<Card>,
-    others: Vec<Card>,
+    /// Those that programs call, under their headings.
+    lists: Vec<(&'static str, Vec<Card>)>,
     search: String,
     paging: Paging,
 }
@@ -42,6 +43,7 @@ struct Card {
     initial: String,
     description: String,
     is_application: bool,
+    is_agent: bool,
     /// The path of its API's page, if it has an OpenAPI document.
     documentation: Option<String>,
     kind: &'static str,
@@ -114,6 +116,7 @@ fn card(visit: &Visit, route: &Route) -> Card {
         Mode::Grpc => ("gRPC", "braces"),
         Mode::Llm => ("Models", "spark"),
         Mode::Mcp => ("MCP", "plug"),
+        _ if route.a2a.is_some() => ("A2A", "spark"),
         _ => ("API", "braces"),
     };
     let base_url = Address::of(&visit.logins, route).all().into_iter().next();
@@ -124,6 +127,7 @@ fn card(visit: &Visit, route: &Route) -> Card {
         hue: metadata.name.bytes().fold(0, |hue, byte| (hue * 3 + usize::from(byte)) % HUES),
         description: metadata.description,
         is_application: route.mode == Mode::Web,
+        is_agent: route.a2a.is_some(),
         documentation: route.openapi.as_ref().map(|_| apis::path(&metadata.name)),
         kind,
         icon,
@@ -140,19 +144,24 @@ pub(crate) async fn services(visit: &mut Visit) -> Outcome {
     routes.retain(|route| {
         route.is_public && (route.reference.name.contains(&wanted) || label(route).to_lowercase().contains(&wanted))
     });
-    routes.sort_by_cached_key(|route| (route.mode != Mode::Web, label(route).to_lowercase()));
+    routes.sort_by_cached_key(|route| (route.mode != Mode::Web, route.a2a.is_none(), label(route).to_lowercase()));
     let turn = |to: usize| page::url("/", &[("q", &search), ("page", &to.to_string())]);
     let paging = Paging::of(visit, routes.len(), CARDS_PER_PAGE, turn);
     let cards: Vec<Card> = paging.shown(&routes).iter().map(|route| card(visit, route)).collect();
     let mut applications: Vec<_> = cards.iter().filter(|card| card.is_application).cloned().collect();
-    let others = cards.into_iter().filter(|card| !card.is_application || card.documentation.is_some()).collect();
+    let for_programs = cards.into_iter().filter(|card| !card.is_application || card.documentation.is_some());
+    let (agents, others) = for_programs.partition(|card| card.is_agent);
+    let mut lists: Vec<(_, Vec<_>)> = vec![("Agents", agents), ("APIs, models and tools", others)];
+    lists.retain(|(_, cards)| !cards.is_empty());
+
     // Neighbours often have the same initial.
     let mut before = HUES;
     for card in &mut applications {
         card.hue = (card.hue + usize::from(card.hue == before)) % HUES;
         before = card.hue;
     }
-    Ok(page::show(visit, &Services { frame: Frame::tab(visit, "Services", "/"), applications, others, search, paging }))
+    let frame = Frame::tab(visit, "Services", "/");
+    Ok(page::show(visit, &Services { frame, applications, lists, search, paging }))
 }
 
 fn session_row(session: Session, present: &str, label_of: impl Fn(&String) -> String, now: i64) -> SessionRow {

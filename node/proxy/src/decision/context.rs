@@ -9,7 +9,7 @@ use std::{
 
 use octelium_http::normalized_name;
 use octelium_openapi::Candidate;
-use octelium_policy::{EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
+use octelium_policy::{A2aField, EvalError, Grpc, LlmField, Map, McpField, OpenApiField, Request, Value};
 
 use super::{candidates, openapi};
 use crate::{
@@ -284,6 +284,10 @@ impl Request for RequestContext<'_> {
 
     fn mcp(&self, field: McpField) -> Result<Value, EvalError> {
         self.request.protocol.mcp_member(self.request, field)
+    }
+
+    fn a2a(&self, field: A2aField) -> Result<Value, EvalError> {
+        self.request.protocol.a2a_member(field)
     }
 
     fn openapi(&self, field: OpenApiField) -> Result<Value, EvalError> {

@@ -339,6 +339,14 @@ impl RevocationGuard {
         }
     }
 
+    /// Gives an exchange that is derived from the guarded one the Session and the route of the last check.
+    pub(crate) fn update(&self, child: &mut Exchange) {
+        if self.route.is_some() {
+            child.request.route.clone_from(&self.route);
+            child.caller = self.session.clone().zip(self.token).map(|(session, token)| Caller { session, token });
+        }
+    }
+
     fn is_due(&self, cx: &Context<'_>) -> bool {
         let inner = &mut *self.in_flight.inner.borrow_mut();
         let Some(slot) = &mut inner.slots[self.key] else { return false };

@@ -16,6 +16,7 @@ use super::readings;
 use crate::{
     exchange::Request,
     identity::{authenticate::TokenVerifier, browser, certificate, strip_credentials},
+    protocol,
     respond::{Code, Rejection},
     upstream::{forward::kubernetes::KubernetesServices, persistence, scrub},
 };
@@ -33,6 +34,8 @@ pub struct Routed {
     reads_headers: bool,
     /// The route that has handed it over to another Service.
     via: Option<Arc<Route>>,
+    /// What that route has taken from the start of the path, if the Service needs to know.
+    removed_prefix: Option<Rc<str>>,
     /// Set if its route has `callerCertificate`.
     pub(crate) certificate: Option<Rc<certificate::route::Admitted>>,
 }
@@ -59,6 +62,11 @@ impl Request {
     #[inline]
     pub(crate) fn is_handed_over(&self) -> bool {
         self.routed.as_ref().is_some_and(|routed| routed.via.is_some())
+    }
+
+    /// The path below which the caller reaches a Service that [names its own URL](protocol::service::names_own_url).
+    pub(crate) fn removed_prefix(&self) -> &str {
+        self.routed.as_ref().and_then(|routed| routed.removed_prefix.as_deref()).unwrap_or_default()
     }
 
     /// Whether it is at a Gateway's port where people can't log in for it.
@@ -273,6 +281,10 @@ fn hand_over<'r>(
 ) -> Result<&'r Arc<Route>, Rejection> {
     let rewrite = backend.config.as_ref().and_then(|config| config.path.as_deref());
     if let Some(mut target) = rewrite.and_then(|rules| path::rewrite(request.escaped_path(), rules)) {
+        if let Some(routed) = request.routed.as_mut().filter(|_| protocol::service::names_own_url(service)) {
+            let sent = request.target.path();
+            routed.removed_prefix = Some(sent.strip_suffix(target.as_str()).unwrap_or(sent).into());
+        }
         target.push_str(path::split_target(request.target.as_str()).1);
         request.target = target.into();
         request.canonicalize()?;

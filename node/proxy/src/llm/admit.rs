@@ -19,6 +19,7 @@ use super::{
     dialect::{Dialect, arrival},
     files, normalize,
     stored::resumed,
+    voice,
 };
 use crate::{
     Proxy,
@@ -108,16 +109,19 @@ fn resembles_route(service: &LlmService, method: &Method, target: &Target) -> bo
     // Any method could reach the files of others.
     let (is_post, has_files) = (method == Method::POST, service.serves(Endpoint::Files));
     let has_objects = has_files || service.serves(Endpoint::Containers) || service.serves(Endpoint::Caches);
+    let has_voice = service.serves(Endpoint::Realtime);
     let is_route = |path: &str| {
         let path = path.trim_end_matches('/');
         if Endpoint::of_collection(path).is_some_and(|endpoint| service.serves(endpoint)) {
             return true;
         }
         [path, &path.to_ascii_lowercase()].into_iter().any(|path| {
-            has_files && is_below_files(path) || is_post && served(service, "POST", path, Protocol::OpenAi).is_some()
+            has_voice && is_of_voice(path)
+                || has_files && is_below_files(path)
+                || is_post && served(service, "POST", path, Protocol::OpenAi).is_some()
         })
     };
-    (is_post || has_objects)
+    (is_post || has_objects || has_voice)
         && (is_route(&path) || readings::others(&path, target).iter().any(|other| is_route(&other.path)))
 }
 
@@ -135,6 +139,9 @@ pub(crate) fn check_plain(exchange: &Exchange, models: &Models) -> Result<(), Re
 
 /// Moves the caller's token from its SDK's header to where it is looked for.
 pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: &Routes) -> Result<(), Rejection> {
+    if request.protocol.llm().is_some_and(|call| call.is_voice()) {
+        voice::subprotocol::take_key(&mut request.headers);
+    }
     if request.route.as_ref().and_then(|route| route.llm.as_ref()).is_some_and(|service| service.has_dialect) {
         arrival::take_key(&mut request.headers);
     }
@@ -190,6 +197,9 @@ pub(crate) async fn read(
         return Err(Rejection::new(Code::NotFound, cause));
     };
     let end_user = end_user_in_header(&exchange.request, service)?;
+    if route.endpoint == Endpoint::Realtime {
+        return Box::pin(voice::admit::read(&call, proxy, exchange, service, end_user)).await;
+    }
     let may_have_items = route.endpoint == Endpoint::Conversation && exchange.request.method == Method::POST;
     if !route.endpoint.names_model() && !may_have_items {
         let model = if route.endpoint.is_list() { route.model().into() } else { Arc::default() };
@@ -265,7 +275,7 @@ pub(crate) async fn read(
     check_limits(&prompt, service)
 }
 
-fn end_user_in_header(request: &Request, service: &LlmService) -> Result<Option<Arc<str>>, Rejection> {
+pub(super) fn end_user_in_header(request: &Request, service: &LlmService) -> Result<Option<Arc<str>>, Rejection> {
     let Some(name) = &service.end_user_header else { return Ok(None) };
     let mut values = request.headers.get_all(name.as_str());
     match (values.next(), values.next()) {
@@ -279,12 +289,21 @@ fn why_closed(service: &LlmService, path: &str) -> Option<String> {
     let closed = Recognized::of("POST", path, Protocol::OpenAi).map(|route| route.endpoint);
     let of_files = if path.starts_with("/v1/files") { Endpoint::Files } else { Endpoint::Batches };
     let stored = is_below_files(path).then_some(of_files).or_else(|| Endpoint::of_collection(path));
-    let closed = stored.or(closed).filter(|endpoint| !service.serves(*endpoint));
+    let of_voice = is_of_voice(path).then_some(Endpoint::Realtime);
+    let closed = stored.or(of_voice).or(closed).filter(|endpoint| !service.serves(*endpoint));
     if let Some(endpoint) = closed {
         return Some(format!("; the administrator can open it with `passThrough: [{}]`", endpoint.names().0));
     }
-    (path.strip_prefix("/v1/")?.split('/').next()? == "realtime")
-        .then(|| "; the gateway doesn't support REALTIME".to_owned())
+    path.starts_with("/v1/realtime/").then(|| "; for voice, open a WebSocket at /v1/realtime".to_owned())
+}
+
+/// Whether a provider may serve voice there, also by WebRTC or SIP.
+fn is_of_voice(path: &str) -> bool {
+    let mut segments = path.split('/').filter(|segment| !matches!(*segment, "" | "v1" | "openai" | "voice-live"));
+    match segments.next() {
+        Some("ws") => segments.next().is_some_and(|service| service.starts_with("google.")),
+        first => first == Some("realtime"),
+    }
 }
 
 fn is_below_files(path: &str) -> bool {

@@ -2,10 +2,13 @@
 //!
 //! An attempt has four steps: [`reserve`], [`prepare`], [`send`] and, if it fails, [`judge`]. [`receive`] reads its response up to
 //! the first content, and [`relay`] the rest. A [`retry`] puts the target that failed back into the plan.
+//! For voice, they only [`connect`], and each response has a [`charge`] of its own.
 //!
 //! The attempts own a copy of the request, because they go on within the response's body if a stream is opened early to keep
 //! it alive. Whoever polls them watches for revocation.
 
+pub(super) mod charge;
+pub(super) mod connect;
 mod events;
 mod gather;
 mod judge;
@@ -35,6 +38,7 @@ use octelium_actors::{
 };
 use octelium_api::forward_headers::NEVER_TO_PROVIDERS;
 use octelium_http::{Body, Headers, Response};
+use octelium_http1::Switched;
 use octelium_llm::Recognized;
 use octelium_policy::Reads;
 use octelium_translate::{Back, ollama::upstream::Reader, token_count};
@@ -67,6 +71,8 @@ pub(super) struct Answer {
     /// Otherwise what was held back, and the rest.
     pub rest: Option<(Bytes, Events)>,
     pub upstream_session: Option<Arc<SessionEntry>>,
+    /// The provider's connection, after a 101.
+    pub socket: Option<Box<Switched>>,
 }
 
 /// A call's meter. Anybody may read it, but only this module's steps can reserve and charge.
@@ -145,7 +151,7 @@ impl Attempts {
         let edits = &outer.outcome.effects.edits;
         let mut request = exchange::Request {
             timeline: outer.request.timeline.share(),
-            wants_upgrade: false,
+            wants_upgrade: call.is_voice(),
             ..outer.request.copy()
         };
         edits.apply(&mut request.headers);
@@ -236,7 +242,7 @@ impl Attempts {
         response.headers.append(&ESTIMATED, &HeaderValue::from_static("true"));
         let tokens = self.plan.model.averages.input(self.plan.prompt.estimate);
         response.body = Body::full(token_count(self.call.protocol, tokens));
-        Answer { response, rest: None, upstream_session: None }
+        Answer { response, rest: None, upstream_session: None, socket: None }
     }
 }
 

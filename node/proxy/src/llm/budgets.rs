@@ -107,6 +107,14 @@ impl Held {
         self.reserved = hold.amount();
     }
 
+    /// Moves the reservation into a new part. This one can still be charged, as debt.
+    pub(super) fn hand_over(&mut self) -> Self {
+        let empty = self.hold.as_ref().map(Hold::empty);
+        let hold = std::mem::replace(&mut self.hold, empty);
+        let reserved = std::mem::take(&mut self.reserved);
+        Self { limit: self.limit.clone(), key: self.key.clone(), hold, reserved, ..*self }
+    }
+
     /// Notes the charge, and returns the hold for the caller to settle.
     pub(super) fn take(&mut self, used: u64) -> Option<(Hold, u64)> {
         let hold = self.hold.take()?;

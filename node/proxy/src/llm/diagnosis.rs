@@ -79,18 +79,32 @@ pub(super) fn note_within_answer(call: &Call, failure: &Failure) {
 /// Completes the last attempt's error, and gathers what must and mustn't be removed from it.
 fn prepare(call: &Call, mut error: RawError, cause: Cause) -> Option<(RawError, Redactor)> {
     let (meter, report) = (call.meter.borrow(), call.report.borrow());
-    let (account, candidate) = (meter.account.as_ref()?, &meter.attempts.last()?.candidate);
+    let account = meter.account.as_ref()?;
     error.set_request_id(report.evidence.request_id.as_deref().unwrap_or_default().as_bytes());
     // Such a message describes the account, which may only be lent to the team.
     if cause == Cause::Credential && account.route.team().is_some() {
         error.remove_message();
     }
+    Some((error, redactor(call)?))
+}
+
+/// A provider's text without the credentials of the last attempt.
+pub(super) fn without_credentials(call: &Call, text: &str) -> String {
+    redactor(call).map(|redactor| redactor.without_credentials(text)).unwrap_or_default()
+}
+
+fn redactor(call: &Call) -> Option<Redactor> {
+    let meter = call.meter.borrow();
+    let report = call.report.borrow();
+    let account = meter.account.as_ref()?;
+    let candidate = &meter.attempts.last()?.candidate;
+
     let rules = candidate.target.config.headers.iter().flat_map(|headers| headers.request.add.iter());
     let rules = rules.filter(|rule| ["auth", "key", "secret", "token"].iter().any(|word| rule.name().contains(word)));
     let added = rules.filter_map(|rule| Some(rule.line().split_once(':')?.1.as_bytes()));
     let credentials = report.evidence.credential.iter().map(HeaderValue::as_bytes).chain(added);
     let names = [&candidate.model, &account.prompt.model].into_iter().chain(&account.prompt.tools);
-    Some((error, Redactor::new(credentials, names.cloned().collect())))
+    Some(Redactor::new(credentials, names.cloned().collect()))
 }
 
 /// Makes the last attempt's request again, because keeping it would cost each call that succeeds its memory.

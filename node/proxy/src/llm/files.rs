@@ -245,7 +245,7 @@ pub(super) fn invalid(cause: impl ToString) -> Rejection {
     Rejection::new(Code::PromptInvalid, cause.to_string())
 }
 
-fn json_response(json: Vec<u8>) -> Response {
+pub(super) fn json_response(json: Vec<u8>) -> Response {
     let mut response = Response { body: Body::full(json), ..Response::new(StatusCode::OK) };
     set_type(&mut response.headers, "application/json");
     response

@@ -19,8 +19,13 @@ use tokio::time::Instant;
 
 pub(super) use self::estimate::TOKENS_PER_SECOND;
 use self::estimate::{Charge, Estimator, Silence};
-use super::{budgets::Held, plan::Candidate, stream::Stream};
-use crate::Proxy;
+use super::{
+    Call,
+    budgets::Held,
+    plan::{Candidate, Plan},
+    stream::Stream,
+};
+use crate::{Proxy, exchange::Exchange};
 
 /// How often a silent attempt is [updated](Meter::update).
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
@@ -142,7 +147,8 @@ impl Meter {
     }
 
     pub(super) fn open(&mut self, attempt: Attempt, running: Option<Running>, translated: Option<Endpoint>) {
-        if attempt.is_sent {
+        // A response within a voice conversation has its status already, and is no test of the target.
+        if attempt.is_sent && attempt.status.is_none() {
             attempt.candidate.target.health.attempted(&attempt.candidate.model);
         }
         (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
@@ -254,7 +260,8 @@ impl Meter {
         let used = self.budgets.iter_mut().filter_map(|held| held.take(charge.share(held)));
         running.call.settle(charge.sums(is_last.into()), used);
         self.is_counted = is_last;
-        let is_typical = account.prompt.is_sized() && account.prompt.storage.is_none();
+        let is_typical =
+            account.prompt.is_sized() && account.prompt.storage.is_none() && account.endpoint != Endpoint::Realtime;
         if charge.state == State::Complete && ending == Ending::Complete && is_typical {
             account.model.averages.add(account.prompt.estimate, charge.usage.input, charge.usage.output);
             running.prefixes.learn(&charge.usage, account.unix);
@@ -304,6 +311,22 @@ impl Charge {
 }
 
 impl Account {
+    pub(super) fn new(proxy: &Rc<Proxy>, route: &Arc<Route>, exchange: &Exchange, call: &Call, plan: &Plan) -> Self {
+        let recognized = call.route.as_ref().expect("only a route has a plan");
+        Self {
+            proxy: proxy.clone(),
+            route: route.clone(),
+            session: exchange.session().cloned(),
+            payer: plan.payer.clone(),
+            end_user: call.end_user().into(),
+            unix: plan.unix_nanos / 1_000_000_000,
+            protocol: recognized.protocol,
+            endpoint: recognized.endpoint,
+            prompt: plan.prompt.clone(),
+            model: plan.model.clone(),
+        }
+    }
+
     /// The row of usage that an attempt adds to.
     pub(super) fn names<'a>(&'a self, candidate: &'a Candidate) -> Names<'a> {
         let session = self.session.as_deref();

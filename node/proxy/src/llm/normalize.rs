@@ -33,6 +33,16 @@ pub(super) fn qualified_target(request: &Request, recognized: &Recognized) -> Op
     Some(target)
 }
 
+/// The full name of a model that the caller asks for by a bare one.
+pub(super) fn qualified_name(exchange: &Exchange, asked: &str) -> Option<String> {
+    let route = exchange.request.route.as_ref()?;
+    route.qualified_name(asked, |model| {
+        let session = exchange.session().map(AsRef::as_ref);
+        let now = Now::at(exchange.request.started).unix_nanos;
+        route.may_use(model, session, &octelium_actors::context_of(route, session, None, now))
+    })
+}
+
 /// What may have to change in a body.
 pub(super) struct Changes {
     model: Option<String>,
@@ -45,16 +55,15 @@ impl Changes {
     pub fn of(exchange: &Exchange, recognized: &Recognized, prompt: &Prompt) -> Option<Self> {
         let is_in_body = recognized.endpoint.names_model() && !recognized.has_model();
         let route = exchange.request.route.as_ref().filter(|_| is_in_body)?;
-        let may_use = |model: &Resolved<'_>| {
-            let session = exchange.session().map(AsRef::as_ref);
-            let now = Now::at(exchange.request.started).unix_nanos;
-            route.may_use(model, session, &octelium_actors::context_of(route, session, None, now))
-        };
 
-        let model = route.qualified_name(&prompt.model, may_use);
+        let model = qualified_name(exchange, &prompt.model);
         let name = model.as_deref().unwrap_or(&prompt.model);
         let decodes_tokens = recognized.endpoint == Endpoint::Embeddings && needs_text(route, name);
-        let member = if prompt.is_agent { "agent" } else { "model" };
+        let member = match recognized.endpoint {
+            Endpoint::ClientSecret => "session",
+            _ if prompt.is_agent => "agent",
+            _ => "model",
+        };
         (model.is_some() || decodes_tokens).then_some(Self { model, member, decodes_tokens })
     }
 
@@ -78,6 +87,10 @@ impl Changes {
 fn with_model(body: &[u8], member: &'static str, model: &str) -> Option<Vec<u8>> {
     if form::is_form(body) {
         return form::with_fields(body, &[(member, Some(model))]);
+    }
+    if member == "session" {
+        let session = with_model(Json::new(body).get(member).raw(), "model", model)?;
+        return Some(edit::with(Json::new(body), &[(member, session.as_slice())]));
     }
     Some(edit::apply(Json::new(body), &vec![(member, edit::Change::Set(json::string(model)))]))
 }

@@ -3,6 +3,8 @@
 //! The credential leaves the request's headers on arrival, and is added to a request only once that is ready for such a target. So no
 //! rule, plugin, guard, mirror, fallback, approval or record can see it.
 
+use std::rc::Rc;
+
 use http::{HeaderName, HeaderValue};
 use octelium_actors::router::{Routes, models::ModelRoute};
 use octelium_http::Headers;
@@ -47,7 +49,7 @@ pub(super) fn take(request: &mut Request, verifier: &TokenVerifier, routes: &Rou
         // An agent may send it in two headers.
         let secret = without_scheme(account.credential.as_bytes());
         request.headers.retain(|_, value| without_scheme(value) != secret);
-        call.own_account.get_or_init(|| Box::new(account));
+        call.own_account.get_or_init(|| Rc::new(account));
     }
 }
 

@@ -92,6 +92,12 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
     write(Refusal { protocol: call.protocol, status, code: name, message: &message, id: &id })
 }
 
+/// OpenAI's `code` for a rejection, and the sentence that its caller may read.
+pub(super) fn told(call: &Call, rejection: &Rejection, id: Id) -> (&'static str, String) {
+    let message = with_refusal(call, rejection, 0, id, |refusal| refusal.message.to_owned());
+    (describe(rejection.code).0, message)
+}
+
 /// Writes the body of a refusal, and the headers that SDKs act on.
 pub(crate) fn explain(call: &Call, rejection: &Rejection, id: Id, response: &mut Response) {
     // By the gateway's own status, since a dialect's 408 is worth another try.

@@ -9,8 +9,11 @@ use std::{rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use octelium_actors::router::{EffectiveConfig, models::Target};
-use octelium_http::Response;
+use octelium_actors::{
+    access::{AccessDecision, Reason},
+    router::{EffectiveConfig, models::Target},
+};
+use octelium_http::{Detail, Response};
 use octelium_llm::{Endpoint, Prompt};
 use octelium_plugins::Selected;
 
@@ -23,6 +26,7 @@ use super::{
     },
     guards,
     stored::{conversation, resumed, routes::possible_guards},
+    voice::decide::unsupported,
 };
 use crate::{
     Now, RouteContext,
@@ -45,6 +49,10 @@ pub(super) enum Origin<'a> {
     Recheck(&'a Notes),
     /// What a request adds to a conversation at this target. A later call gives it to a model.
     Items(&'a Target),
+    /// The request that opens a voice conversation, or gets a browser's token for one. The pipeline has brought it.
+    Handshake,
+    /// A message within such a conversation, or a response that is yet to begin.
+    Voice,
 }
 
 /// A prompt that has passed. Only [`run`] makes one, and a call's plan needs one.
@@ -150,7 +158,8 @@ impl Origin<'_> {
     fn policies(self, cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Vec<Selected>, Rejection> {
         match self {
             // The pipeline has decided.
-            Self::Call => Ok(Vec::new()),
+            Self::Call | Self::Handshake => Ok(Vec::new()),
+            Self::Voice => decide_message(cx, call, exchange),
             // It has allowed the request, but not as a model's input.
             Self::Items(target) => conversation::check_rules(cx.route, call, exchange, target).map(|()| Vec::new()),
             Self::BatchLine => decide_line(cx, call, exchange).and_then(|decided| decided.selected),
@@ -162,7 +171,8 @@ impl Origin<'_> {
     fn sets_marks(self) -> bool {
         match self {
             // The pipeline has set them.
-            Self::Call | Self::Items(_) => false,
+            Self::Call | Self::Items(_) | Self::Handshake => false,
+            Self::Voice => true,
             // Another task may create the batch than has uploaded its file.
             Self::BatchLine | Self::Recheck(_) => true,
         }
@@ -177,7 +187,13 @@ impl Origin<'_> {
     ) -> Result<(), Rejection> {
         match self {
             // The pipeline has run them.
-            Self::Call | Self::Items(_) => return Ok(()),
+            Self::Call | Self::Items(_) | Self::Handshake => return Ok(()),
+            // They would see neither the audio nor the responses.
+            Self::Voice if selected.iter().any(|one| one.may_edit_body(&config.plugins)) => {
+                return Err(unsupported(Code::PromptDenied, "a `lua` or `extProc` plugin"));
+            }
+            // Rate limits count conversations.
+            Self::Voice => selected.retain(|one| one.inspects(&config.plugins)),
             // A script that has edited a line would edit it again.
             Self::Recheck(_) => return Ok(()),
             // Rate limits count lines when the batch is created. The others are about the request that carries it.
@@ -198,7 +214,10 @@ impl Origin<'_> {
     async fn body(self, cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<(Bytes, Rc<Prompt>), Rejection> {
         match self {
             Self::Items(_) if exchange.request.method != Method::POST => Ok((Bytes::from_static(b"{}"), Rc::default())),
-            Self::Call | Self::BatchLine | Self::Recheck(_) | Self::Items(_) => {
+            Self::Handshake if exchange.outcome.effects.edits.has_body() => {
+                Err(unsupported(Code::PromptDenied, "a plugin that edits the body"))
+            }
+            Self::Call | Self::BatchLine | Self::Recheck(_) | Self::Items(_) | Self::Handshake | Self::Voice => {
                 admit::after_plugins(cx, exchange).await
             }
         }
@@ -219,6 +238,8 @@ impl Origin<'_> {
             }
             // No model answers these now.
             Self::BatchLine | Self::Recheck(_) | Self::Items(_) => Ok(None),
+            // Audio isn't kept, and a browser's token must not be.
+            Self::Handshake | Self::Voice => Ok(None),
         }
     }
 
@@ -226,7 +247,7 @@ impl Origin<'_> {
         match self {
             Self::Call => guard::shadow::select(cx.of_route(), exchange, &cx.models.shadow_guards),
             // Their verdicts belong to the record of a call.
-            Self::BatchLine | Self::Recheck(_) | Self::Items(_) => Vec::new(),
+            Self::BatchLine | Self::Recheck(_) | Self::Items(_) | Self::Handshake | Self::Voice => Vec::new(),
         }
     }
 
@@ -237,7 +258,7 @@ impl Origin<'_> {
                 let all = possible_guards(exchange, cx.route, cx.models);
                 Guards::select(cx.of_route(), exchange, &all)?
             }
-            Self::Call | Self::BatchLine | Self::Recheck(_) => {
+            Self::Call | Self::BatchLine | Self::Recheck(_) | Self::Handshake | Self::Voice => {
                 Guards::select(cx.of_route(), exchange, &cx.models.guards)?
             }
             // The later call may get another configuration.
@@ -250,6 +271,10 @@ impl Origin<'_> {
         let Some(guards) = guards else { return Ok(Guarding::default()) };
         Ok(match self {
             Self::Call | Self::Items(_) => Guarding { guards: Some(guards), ..Guarding::default() },
+            Self::Handshake | Self::Voice => {
+                let name = guards.iter().next().map_or("", |guard| &guard.name);
+                return Err(unsupported(Code::GuardDenied, &format!("the guard `{name}`")));
+            }
             Self::BatchLine => Guarding { labels: notes::labels(cx, &guards)?, guards: Some(guards), fixed: None },
             Self::Recheck(uploaded) => {
                 let labels = notes::labels(cx, &guards)?;
@@ -285,6 +310,15 @@ impl Origin<'_> {
                 selected.only_note(cx.call);
                 Ok(read)
             }
+            Self::Handshake | Self::Voice => {
+                let selected = select(exchange)?;
+                if selected.changes_body() {
+                    return Err(unsupported(Code::PromptDenied, "a plugin for prompts, tools or reasoning"));
+                }
+                marks::add(cx.proxy, exchange, &selected.marks).await?;
+                selected.only_note(cx.call);
+                Ok(read)
+            }
             // They apply to the later call.
             Self::Items(_) => Ok(read),
         }
@@ -293,12 +327,35 @@ impl Origin<'_> {
     async fn approval(self, exchange: &mut Exchange) -> Result<(), Rejection> {
         match self {
             // Its attempt consumes it, once it has its budgets and its slot.
-            Self::Call => Ok(()),
-            // A line that needs one is denied.
-            Self::BatchLine | Self::Recheck(_) => Ok(()),
+            Self::Call | Self::Handshake => Ok(()),
+            // A line or message that needs one is denied.
+            Self::BatchLine | Self::Recheck(_) | Self::Voice => Ok(()),
             Self::Items(_) => approval::consume(exchange).await,
         }
     }
+}
+
+/// Decides within a voice conversation. That can't wait for a person, so only its handshake's approval counts.
+fn decide_message(cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Vec<Selected>, Rejection> {
+    let now = Now::read();
+    let Decided { mut decision, config, selected, .. } = pipeline::decide(cx, exchange, now);
+    cx.proxy.views.last_uses.note(cx.route, exchange.session().map(AsRef::as_ref), &decision, now.unix);
+    if let Reason::Approval { rules } = &decision.reason
+        && approval::still_allows(&exchange.request, &decision)
+    {
+        decision = AccessDecision { is_allowed: true, reason: Reason::Approved { rules: rules.clone() } };
+    }
+
+    authorize::enforce(exchange, decision).map_err(|denial| {
+        let model = call.prompt.get().map_or("", |prompt| &prompt.model);
+        let id = exchange.request.id;
+        let advice = format!(
+            "Policies don't allow this use of `{model}`. An administrator sees why with `octeliumctl why {id}`."
+        );
+        if denial.detail.is_some() { denial } else { denial.with_detail(Detail::Advice(advice)) }
+    })?;
+    exchange.outcome.config = config?;
+    selected
 }
 
 /// Decides a line as the pipeline does a call. Nobody could review a batch, so a line that needs approval is denied.

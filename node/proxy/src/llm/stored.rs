@@ -38,6 +38,7 @@ use super::{Call, attempts, unknown_model};
 use crate::{
     Now, Proxy,
     exchange::Exchange,
+    identity::owner_keys,
     respond::{Code, Rejection},
     upstream::caller_headers,
 };
@@ -63,13 +64,7 @@ pub(crate) struct Owner {
 impl Owner {
     /// The caller. `None` while a member of the cluster couldn't open its IDs.
     pub async fn of(proxy: &Proxy, exchange: &Exchange, route: &Route) -> Result<Option<Self>, Rejection> {
-        let mut keys = proxy.token_verifier.owner_keys(&proxy.routes());
-        if keys.is_none() {
-            if !proxy.built_in.ensure_owner_key().await? {
-                return Ok(None);
-            }
-            keys = proxy.token_verifier.owner_keys(&proxy.routes());
-        }
+        let Some(keys) = owner_keys::get(proxy).await? else { return Ok(None) };
         let user = exchange.session().map_or("", |session| &session.user.reference.uid);
         let has_stamps = provenance::has_stamps(proxy);
         let stamp = match has_stamps {
@@ -80,8 +75,7 @@ impl Owner {
             caller: stamp.clone(),
             stamp,
             has_stamps,
-            keys: keys
-                .ok_or_else(|| Rejection::new(Code::ControlUnavailable, "the key of owned IDs can't be opened"))?,
+            keys,
             binding: [user, " ", &route.reference.name].concat().into(),
             refuses_raw_ids: refuses_raw_ids(route),
         }))
@@ -103,6 +97,11 @@ impl Owner {
                 ..self.clone()
             },
         }
+    }
+
+    /// The owner of the handles that resume voice conversations with this model.
+    pub fn of_handles(self, model: &str) -> Self {
+        Self { binding: [&self.binding, " voice ", model].concat().into(), ..self }
     }
 
     pub fn seal(&self, home: Home, raw: &str) -> String {

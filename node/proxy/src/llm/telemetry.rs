@@ -91,6 +91,7 @@ fn operation(endpoint: Endpoint) -> &'static str {
         Endpoint::Audio => "audio",
         Endpoint::Images => "images",
         Endpoint::Rerank => "rerank",
+        Endpoint::Realtime => "realtime",
         _ if endpoint.is_storage() => "storage",
         _ => "chat",
     }

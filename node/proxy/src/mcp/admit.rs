@@ -111,10 +111,6 @@ fn media_type(value: &[u8]) -> &[u8] {
     value.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii()
 }
 
-pub(super) fn has_media_type(headers: &Headers, wanted: &str) -> bool {
-    headers.get_one("content-type").is_some_and(|value| media_type(value).eq_ignore_ascii_case(wanted.as_bytes()))
-}
-
 fn accepts(headers: &Headers, wanted: [&str; 2]) -> bool {
     let mut types =
         headers.get_all("accept").flat_map(|line| line.split(|byte| *byte == b',')).map(media_type).peekable();
@@ -195,7 +191,7 @@ pub(crate) async fn read(
 }
 
 async fn read_message(call: &Call, exchange: &mut Exchange, service: &McpService) -> Result<(), Rejection> {
-    if !has_media_type(&exchange.request.headers, "application/json") {
+    if !exchange.request.headers.has_media_type("application/json") {
         return Err(Rejection::new(Code::MediaTypeUnsupported, "the Content-Type isn't application/json"));
     }
     let bytes = body::decoded(exchange, service.request_bytes_max).await?;

@@ -73,7 +73,7 @@ impl Reply {
         if headers.get(header::CONTENT_ENCODING).is_some_and(|coding| !coding.eq_ignore_ascii_case(b"identity")) {
             return Err(malformed("the response is compressed, although that wasn't accepted"));
         }
-        let is_stream = status.is_success() && admit::has_media_type(&headers, "text/event-stream");
+        let is_stream = status.is_success() && headers.has_media_type("text/event-stream");
         if !status.is_success() {
             let bytes = match Box::pin(body.collect(ERROR_BYTES_MAX)).await {
                 Err(CollectError::Body(error)) => return Err(broken(error)),

@@ -8,7 +8,7 @@ impl Protocol {
     /// Whether a buffered body has passed the protocol's own limit, so that rules read it at any size.
     pub(crate) fn has_own_body_limit(&self) -> bool {
         match self {
-            Self::Llm(_) | Self::Mcp(_) => true,
+            Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => true,
             Self::Http | Self::Grpc(_) => false,
         }
     }
@@ -17,7 +17,7 @@ impl Protocol {
     pub(crate) fn waits_for_memory(&self) -> bool {
         match self {
             Self::Llm(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -25,14 +25,14 @@ impl Protocol {
     pub(crate) fn takes_forms(&self) -> bool {
         match self {
             Self::Llm(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
     /// Whether a large body is parsed on the worker, for an expression that runs after the decision.
     pub(crate) fn reparses_large_body(&self) -> bool {
         match self {
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => true,
             Self::Llm(_) => false,
         }
     }
@@ -41,7 +41,7 @@ impl Protocol {
     pub(crate) fn has_fixed_body(&self) -> bool {
         match self {
             Self::Llm(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -49,14 +49,14 @@ impl Protocol {
     pub(crate) fn is_message_stream(&self) -> bool {
         match self {
             Self::Grpc(_) => true,
-            Self::Http | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
     /// Whether a large response that waits for its caller is ended to free memory.
     pub(crate) fn sheds_large_response(&self) -> bool {
         match self {
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => true,
             // A model's answer fills buffers slowly, and would have to be paid for again.
             Self::Llm(_) => false,
         }
@@ -69,7 +69,7 @@ impl Protocol {
             // The events that answer a POST are one result, which must not look complete before its end.
             Self::Http | Self::Grpc(_) => headers.is_call(),
             Self::Llm(_) => false,
-            Self::Mcp(_) => headers.is_live(),
+            Self::Mcp(_) | Self::A2a(_) => headers.is_live(),
         }
     }
 }

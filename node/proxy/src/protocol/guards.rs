@@ -15,7 +15,7 @@ impl Protocol {
         match self {
             Self::Llm(call) => Some(&call.guards),
             Self::Mcp(call) => Some(&call.guards),
-            Self::Http | Self::Grpc(_) => None,
+            Self::Http | Self::Grpc(_) | Self::A2a(_) => None,
         }
     }
 
@@ -24,7 +24,7 @@ impl Protocol {
         match self {
             Self::Llm(call) => Some(("model", call.prompt.get()?.model.to_string())),
             Self::Mcp(call) => Some(("name", mcp::view::name(call).into())),
-            Self::Http | Self::Grpc(_) => None,
+            Self::Http | Self::Grpc(_) | Self::A2a(_) => None,
         }
     }
 
@@ -33,7 +33,7 @@ impl Protocol {
         match self {
             Self::Llm(call) => call.report.borrow_mut().failure = Some(rejection.clone()),
             Self::Mcp(call) => call.report.borrow_mut().failure = Some(rejection.clone()),
-            Self::Http | Self::Grpc(_) => {}
+            Self::Http | Self::Grpc(_) | Self::A2a(_) => {}
         }
     }
 
@@ -41,7 +41,7 @@ impl Protocol {
     pub(crate) fn hide_messages(&self, guards: &Guards) {
         match self {
             Self::Llm(call) => llm::guards::hide_messages(guards, call),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => {}
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => {}
         }
     }
 
@@ -49,7 +49,7 @@ impl Protocol {
     pub(crate) fn cuts_off_denied_stream(&self) -> bool {
         match self {
             Self::Llm(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -58,7 +58,7 @@ impl Protocol {
         let guards = match self {
             Self::Llm(_) => config.models.as_ref().map(|models| &models.guards),
             Self::Mcp(_) => config.servers.as_ref().map(|servers| &servers.guards),
-            Self::Http | Self::Grpc(_) => None,
+            Self::Http | Self::Grpc(_) | Self::A2a(_) => None,
         };
         guards.is_some_and(|guards| guards.iter().any(|guard| guard.on_request))
     }

@@ -10,7 +10,8 @@ use octelium_telemetry::{
 
 use super::Protocol;
 use crate::{
-    exchange::Request,
+    a2a,
+    exchange::{Exchange, Request},
     llm, mcp,
     observe::{
         access_log::{members::Members, record::Record},
@@ -33,7 +34,7 @@ impl Protocol {
     pub(crate) fn fails_with_4xx(&self) -> bool {
         match self {
             Self::Llm(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -41,7 +42,7 @@ impl Protocol {
     pub(crate) fn calls_tools(&self) -> bool {
         match self {
             Self::Mcp(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
         }
     }
 }
@@ -50,7 +51,7 @@ impl Protocol {
 #[inline]
 pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
     match &record.exchange.request.protocol {
-        Protocol::Http => record.http(out),
+        Protocol::Http | Protocol::A2a(_) => record.http(out),
         Protocol::Grpc(_) => out.object("grpc", |out| record.call(out)),
         Protocol::Llm(call) => out.object("llm", |out| {
             record.http(out);
@@ -63,12 +64,23 @@ pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
     }
 }
 
+/// Adds to `http` in a record, for a protocol whose records are read as those of plain HTTP.
+#[inline]
+pub(crate) fn extend_http(out: &mut impl Members, Exchange { request, outcome, .. }: &Exchange) {
+    match &request.protocol {
+        Protocol::A2a(call) => out.object("a2a", |out| a2a::record::write(out, call, outcome.rejection.as_ref())),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {}
+    }
+}
+
 /// The model, tool or operation of a request, as a team's share would list it. Empty if it has none, or wasn't read so far.
 pub(crate) fn shared_item(request: &Request) -> Cow<'_, str> {
     match &request.protocol {
         Protocol::Llm(call) => call.prompt.get().map_or("", |prompt| &prompt.model).into(),
         Protocol::Mcp(call) => mcp::record::tool(call),
-        Protocol::Http | Protocol::Grpc(_) => request.operation().map_or("", |(_, operation)| &operation.id).into(),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {
+            request.operation().map_or("", |(_, operation)| &operation.id).into()
+        }
     }
 }
 
@@ -82,7 +94,7 @@ pub(crate) fn measure(recorder: &Recorder, finished: &Finished<'_>) {
                 operation.measure(recorder, finished);
             }
         }
-        Protocol::Http | Protocol::Grpc(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {}
     }
 }
 
@@ -90,7 +102,7 @@ pub(crate) fn measure(recorder: &Recorder, finished: &Finished<'_>) {
 pub(crate) fn called_tool(protocol: &Protocol, ending: Ending, is_complete: bool) -> Option<CalledTool> {
     match protocol {
         Protocol::Mcp(call) => mcp::telemetry::called_tool(call, ending, is_complete),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => None,
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => None,
     }
 }
 
@@ -98,7 +110,7 @@ pub(crate) fn called_tool(protocol: &Protocol, ending: Ending, is_complete: bool
 pub(crate) fn attributes(out: &mut Attributes<'_>, protocol: &Protocol) {
     match protocol {
         Protocol::Mcp(call) => mcp::telemetry::attributes(out, call),
-        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) => {}
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {}
     }
 }
 
@@ -139,7 +151,7 @@ impl<'a> Spans<'a> {
                 return true;
             }
             Protocol::Mcp(_) if let Some(operation) = &self.operation => operation,
-            Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) => return false,
+            Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) | Protocol::A2a(_) => return false,
         };
         // The last attempt goes on after the head, until its response.
         let is_last =

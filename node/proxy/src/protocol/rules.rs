@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use octelium_api::user::approval;
-use octelium_policy::{EvalError, LlmField, McpField, Value};
+use octelium_policy::{A2aField, EvalError, LlmField, McpField, Value};
 
 use super::Protocol;
 use crate::{decision::approval::Subject, exchange::Request, llm, mcp, respond::Rejection};
@@ -14,7 +14,7 @@ impl Protocol {
     pub(crate) fn receipts(&self) -> Option<&crate::plugins::Receipts> {
         match self {
             Self::Llm(call) => Some(&call.rate_limits),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => None,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => None,
         }
     }
 
@@ -28,11 +28,19 @@ impl Protocol {
         mcp::view::member(self.mcp().ok_or(EvalError::Missing)?, request, field)
     }
 
+    /// A member of `ctx.request.a2a`.
+    pub(crate) fn a2a_member(&self, field: A2aField) -> Result<Value, EvalError> {
+        let Self::A2a(call) = self else { return Err(EvalError::Missing) };
+        match field {
+            A2aField::Method => call.method().map(Value::string).ok_or(EvalError::Missing),
+        }
+    }
+
     /// Frees a prompt's texts. They are made again if a rule reads them.
     pub(crate) fn drop_texts(&self) {
         match self {
             Self::Llm(call) => call.drop_texts(),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => {}
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => {}
         }
     }
 
@@ -40,14 +48,14 @@ impl Protocol {
     pub(crate) fn with_kept_tool<T>(&self, look: impl FnOnce() -> T) -> T {
         match self {
             Self::Mcp(call) => mcp::target::with_kept_tool(call, look),
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => look(),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => look(),
         }
     }
 
     /// Whether it has content that a person could read. A stream of gRPC messages or a batch has none.
     pub(crate) fn is_reviewable(&self) -> bool {
         match self {
-            Self::Http => true,
+            Self::Http | Self::A2a(_) => true,
             Self::Mcp(call) => call.message.get().is_some(),
             Self::Llm(call) => call.route.as_ref().is_none_or(|route| !route.endpoint.is_file_or_batch()),
             Self::Grpc(_) => false,
@@ -58,7 +66,7 @@ impl Protocol {
     pub(crate) fn describe(&self, shown: &mut approval::Call) -> Result<Subject, Rejection> {
         let call = match self {
             Self::Mcp(call) => call,
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => return Ok(Subject::Request),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => return Ok(Subject::Request),
         };
         let Some(content) = mcp::approval::describe(call, shown)? else { return Ok(Subject::LaterRequest) };
         shown.mcp_service = shown.service.clone();
@@ -69,7 +77,7 @@ impl Protocol {
     pub(crate) fn server(&self) -> Option<Arc<str>> {
         match self {
             Self::Mcp(call) => mcp::approval::server(call),
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => None,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => None,
         }
     }
 
@@ -78,7 +86,15 @@ impl Protocol {
         match self {
             // They repeat arguments, with all that guards remove from these.
             Self::Mcp(_) => name.starts_with("mcp-param-"),
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
+        }
+    }
+
+    /// What a repeat must share with the approved `content`, if clients change other parts of it each time.
+    pub(crate) fn repeatable(&self, content: &[u8]) -> Option<Vec<u8>> {
+        match self {
+            Self::A2a(_) => octelium_a2a::repeatable(content),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => None,
         }
     }
 
@@ -87,14 +103,14 @@ impl Protocol {
         match self {
             // The approved headers may have a boundary, a checksum or a signature of these bytes.
             Self::Http => true,
-            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
     /// The headers that such a repeat keeps, since they describe its own body. A final `-` makes a name a prefix.
     pub(crate) fn headers_of_repeat(&self) -> &'static [&'static str] {
         match self {
-            Self::Llm(_) => &["content-type"],
+            Self::Llm(_) | Self::A2a(_) => &["content-type"],
             Self::Mcp(_) => &["content-type", "mcp-"],
             Self::Http | Self::Grpc(_) => &[],
         }
@@ -104,7 +120,7 @@ impl Protocol {
     pub(crate) fn chooses_upstream_early(&self) -> bool {
         match self {
             Self::Mcp(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
         }
     }
 
@@ -112,7 +128,7 @@ impl Protocol {
     pub(crate) fn follows_openapi(&self) -> bool {
         match self {
             Self::Http => true,
-            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 }

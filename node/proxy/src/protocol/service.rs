@@ -18,3 +18,8 @@ pub(crate) fn exports_content(route: &Route) -> bool {
 pub(crate) fn asks_upstream_for_rules(route: &Route) -> bool {
     route.mcp.is_some()
 }
+
+/// Whether its responses tell callers its own URL.
+pub(crate) fn names_own_url(route: &Route) -> bool {
+    route.a2a.is_some()
+}

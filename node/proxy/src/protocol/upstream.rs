@@ -12,8 +12,8 @@ impl Protocol {
     /// Whether copies of the caller's JWT in other headers are removed with it.
     pub(crate) fn hides_jwt_copies(&self) -> bool {
         match self {
-            // Providers and MCP servers could only misuse them.
-            Self::Llm(_) | Self::Mcp(_) => true,
+            // Providers, MCP servers and agents could only misuse them.
+            Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => true,
             // An application behind another proxy may rely on one.
             Self::Http | Self::Grpc(_) => false,
         }
@@ -24,7 +24,7 @@ impl Protocol {
     pub(crate) fn plugin_headers(&self) -> Option<Ref<'_, Vec<HeaderName>>> {
         match self {
             Self::Llm(call) => Some(call.plugin_headers.borrow()),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => None,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => None,
         }
     }
 
@@ -32,7 +32,16 @@ impl Protocol {
     pub(crate) fn use_own_account(&self, headers: &mut Headers) -> Result<(), Rejection> {
         match self {
             Self::Llm(call) => call.use_own_account(headers),
-            Self::Http | Self::Grpc(_) | Self::Mcp(_) => Ok(()),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => Ok(()),
+        }
+    }
+
+    /// The upstream's path, if that doesn't follow from the request's.
+    #[inline]
+    pub(crate) fn fixed_path(&self) -> Option<&str> {
+        match self {
+            Self::A2a(call) => Some(call.upstream_path()),
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => None,
         }
     }
 
@@ -40,7 +49,7 @@ impl Protocol {
     pub fn has_own_deadline(&self) -> bool {
         match self {
             Self::Llm(_) | Self::Mcp(_) => true,
-            Self::Http | Self::Grpc(_) => false,
+            Self::Http | Self::Grpc(_) | Self::A2a(_) => false,
         }
     }
 
@@ -48,7 +57,7 @@ impl Protocol {
     pub(crate) fn needs_trailers(&self) -> bool {
         match self {
             Self::Grpc(_) => true,
-            Self::Http | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Http | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -56,7 +65,7 @@ impl Protocol {
     pub(crate) fn has_own_background_requests(&self) -> bool {
         match self {
             Self::Mcp(_) => true,
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
         }
     }
 
@@ -64,7 +73,7 @@ impl Protocol {
     pub(crate) fn asks_for_caller(&self, headers: &Headers) -> bool {
         match self {
             Self::Mcp(_) => headers.get(octelium_mcp::headers::CALLER) == Some(b"required"),
-            Self::Http | Self::Grpc(_) | Self::Llm(_) => false,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
         }
     }
 
@@ -72,7 +81,7 @@ impl Protocol {
     pub(crate) fn for_mirror(&self) -> Self {
         match self {
             Self::Grpc(call) => Self::Grpc(*call),
-            Self::Http | Self::Llm(_) | Self::Mcp(_) => Self::Http,
+            Self::Http | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => Self::Http,
         }
     }
 
@@ -80,7 +89,7 @@ impl Protocol {
     pub(crate) fn has_editable_responses(&self) -> bool {
         match self {
             Self::Http => true,
-            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 
@@ -91,14 +100,17 @@ impl Protocol {
             Self::Llm(call) => !call.has_own_account(),
             // The key would lack the credentials of the servers.
             Self::Mcp(_) => false,
+            // Its IDs are one caller's.
+            Self::A2a(_) => false,
         }
     }
 
-    /// Whether a model or a tool may be working on the call, or have done so.
+    /// Whether a model, a tool or an agent may be working on the call, or have done so.
     pub(crate) fn is_call_sent(&self) -> bool {
         match self {
             Self::Llm(call) => crate::llm::refusal::is_sent(call),
             Self::Mcp(call) => crate::mcp::refusal::is_sent(call),
+            Self::A2a(call) => call.is_sent.get(),
             Self::Http | Self::Grpc(_) => false,
         }
     }
@@ -108,7 +120,7 @@ impl Protocol {
         match self {
             Self::Http => true,
             // Their clients read the errors.
-            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) => false,
+            Self::Grpc(_) | Self::Llm(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 }

@@ -263,6 +263,9 @@ fn for_upgrade(upstream: &Upstream, request: &Request) -> Option<Box<Upstream>> 
 
 /// The path that the upstream was sent, after plugins and the configuration's rules.
 pub(crate) fn upstream_path(exchange: &Exchange) -> Cow<'_, str> {
+    if let Some(path) = exchange.request.protocol.fixed_path() {
+        return Cow::Borrowed(path);
+    }
     let edited = exchange.outcome.effects.edits.target().and_then(|target| target.split('?').next());
     let path = edited.unwrap_or_else(|| exchange.request.escaped_path());
     let rules = exchange.outcome.config.as_ref().and_then(|config| config.path.as_ref());

@@ -59,7 +59,7 @@ impl<'a> UrlMap<'a> {
         (origin.scheme == self.scheme || origin.scheme == "https") && has_port(origin, self.public.port)
     }
 
-    fn public_url(&self, target: &str) -> String {
+    pub(crate) fn public_url(&self, target: &str) -> String {
         let port = self.public.port.map(|port| format!(":{port}")).unwrap_or_default();
         format!("{}://{}{port}{target}", self.scheme, self.public.host)
     }

@@ -31,7 +31,7 @@ async fn what_is_not_built_or_cannot_work_is_refused_by_name() {
         (plugin(json!({ "model": { "eval": "ctx.(" } })), "plugins[0].model.eval"),
         (json!({ "reasoning": { "eval": "ctx.(" } }), "reasoning.eval"),
         (json!({ "embedding": { "model": "m" } }), "embedding"),
-        (json!({ "passThrough": ["REALTIME"] }), "passThrough"),
+        (json!({ "passThrough": ["REALTIME"], "protocol": "ANTHROPIC" }), "passThrough"),
         (json!({ "passThrough": ["BATCHES"], "protocol": "GEMINI" }), "passThrough"),
         (json!({ "passThrough": ["CACHES"], "protocol": "OPENAI" }), "passThrough"),
         (json!({ "model": { "value": "m" } }), "model"),

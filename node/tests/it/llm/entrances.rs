@@ -6,6 +6,7 @@ mod callers;
 mod controls;
 mod mocks;
 mod table;
+mod voice;
 
 use std::{collections::BTreeSet, fs};
 
@@ -62,7 +63,10 @@ async fn observe(
 async fn has_trace(gateway: &Gateway, control: &Control, agent: &str) -> bool {
     let Some(trace) = &control.trace else { return false };
     let is_controlled = |record: &Value| {
-        matches!(record["entry"]["common"]["serviceRef"]["name"].as_str(), Some("ai.default" | "api.default"))
+        matches!(
+            record["entry"]["common"]["serviceRef"]["name"].as_str(),
+            Some("ai.default" | "voice.default" | "api.default" | "agent.default")
+        )
     };
     let record = until("the record", async || gateway.nodes[0].records(agent).into_iter().find(is_controlled)).await;
     match trace {
@@ -80,7 +84,7 @@ async fn every_entrance_meets_every_control_as_the_table_says() {
     let (table, gateway, mocks) = (Table::read(), Gateway::start().await, Mocks::start().await);
     let mut controls = Control::all(&mocks);
     gateway.apply(&[Control::default().resources(&gateway, &mocks), controls::tools()].concat()).await;
-    let mut callers = Callers::new(&gateway).await;
+    let mut callers = Callers::new(&gateway, &mocks).await;
 
     // The exception `api` rests on this.
     mocks.take_received();

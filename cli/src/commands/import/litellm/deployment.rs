@@ -259,6 +259,8 @@ fn pass_through(reader: &mut Reader, mode: Option<Setting>, model: &str) -> Opti
         Some("audio_speech" | "audio_transcription") => Some("AUDIO"),
         Some("image_generation" | "image_edit") => Some("IMAGES"),
         Some("rerank") => Some("RERANK"),
+        Some("realtime") => Some("REALTIME"),
+        None if has(&["realtime", "native-audio", "-live-", "grok-voice"]) => Some("REALTIME"),
         None if has(&["whisper", "tts", "transcribe"]) => Some("AUDIO"),
         None if has(&["dall-e", "image", "nova-canvas"]) => Some("IMAGES"),
         None if has(&["rerank"]) => Some("RERANK"),

@@ -8,12 +8,14 @@ use super::{
 };
 
 /// Each rate, LiteLLM's name for it, how many of LiteLLM's units it is for, and the only routes on which it means the same.
-const RATES: [(&str, &str, f64, Option<&str>); 11] = [
+const RATES: [(&str, &str, f64, Option<&str>); 13] = [
     ("input", "input_cost_per_token", 1e6, None),
     ("output", "output_cost_per_token", 1e6, None),
     ("cacheRead", "cache_read_input_token_cost", 1e6, None),
     ("cacheWrite", "cache_creation_input_token_cost", 1e6, None),
     ("request", "input_cost_per_request", 1.0, None),
+    ("audioInput", "input_cost_per_audio_token", 1e6, Some("REALTIME")),
+    ("audioOutput", "output_cost_per_audio_token", 1e6, Some("REALTIME")),
     ("minute", "input_cost_per_second", 60.0, Some("AUDIO")),
     ("minute", "output_cost_per_second", 60.0, Some("AUDIO")),
     ("characters", "input_cost_per_character", 1e6, Some("AUDIO")),
@@ -32,7 +34,7 @@ pub fn read(reader: &mut Reader, params: &mut Settings, info: &mut Settings, rou
         let setting = reader.first([params.take(theirs), info.take(theirs)]);
         if let Some(rate) = reader.number(setting.clone(), 0.0, 1e6 / units) {
             price.insert(ours.to_owned(), json!(dollars(rate * units)));
-            of_tokens = setting.filter(|_| only_for.is_none());
+            of_tokens = setting.filter(|_| only_for.is_none() || theirs.ends_with("_token"));
         }
     }
     if let Some(setting) = of_tokens.filter(|_| price.get("input").and(price.get("output")).is_none()) {

@@ -131,6 +131,10 @@ impl Connection {
         let may_upgrade = request.headers().contains_key(UPGRADE);
 
         let mut response = self.client.send(&target.gateway, request).await.map_err(Refusal::Gateway)?;
+        // An HTTPRoute or a proxy in front of the Service may rewrite another path to `client_secrets`.
+        if response.headers().contains_key("x-octelium-task") {
+            return Err(Refusal::Secret);
+        }
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             if !may_upgrade {
                 return Err(Refusal::Gateway(anyhow!("it switched protocols unasked")));
@@ -168,6 +172,9 @@ fn origin_form(request: &Request<Incoming>) -> Result<Uri, Refusal> {
     }
     if targets::is_reserved(uri.path()) {
         return Err(Refusal::Reserved);
+    }
+    if targets::is_for_secret(uri.path()) {
+        return Err(Refusal::Secret);
     }
     uri.path_and_query().cloned().map(Uri::from).ok_or(Refusal::Malformed)
 }

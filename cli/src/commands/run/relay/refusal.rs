@@ -21,6 +21,8 @@ pub enum Refusal {
     OtherHost,
     #[error("the sandbox can't reach the gateway's log-in, and needs none")]
     Reserved,
+    #[error("the sandbox gets no client secret, which would work outside it: connect to /v1/realtime without one")]
+    Secret,
     #[error("the sandbox got no response from the gateway: {0:#}")]
     Gateway(anyhow::Error),
 }
@@ -29,7 +31,9 @@ impl Refusal {
     pub fn response(&self) -> Response<Body> {
         let (status, code) = match self {
             Self::Malformed => (StatusCode::BAD_REQUEST, "SANDBOX_REFUSED"),
-            Self::Unlisted(_) | Self::OtherHost | Self::Reserved => (StatusCode::FORBIDDEN, "SANDBOX_REFUSED"),
+            Self::Unlisted(_) | Self::OtherHost | Self::Reserved | Self::Secret => {
+                (StatusCode::FORBIDDEN, "SANDBOX_REFUSED")
+            }
             Self::Gateway(_) => (StatusCode::BAD_GATEWAY, "GATEWAY_UNREACHABLE"),
         };
         let mut response = Response::new(Full::from(format!("{self}\n")).map_err(|never| match never {}).boxed());

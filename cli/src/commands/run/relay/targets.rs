@@ -132,12 +132,8 @@ impl Targets {
 
 /// Whether the gateway might read a path as one below `/.octelium`, where it logs browsers in at every Service.
 pub fn is_reserved(path: &str) -> bool {
-    let once = percent_decode_str(path).decode_utf8_lossy();
-    let twice = percent_decode_str(&once).decode_utf8_lossy();
-
     let mut has_dots = false;
-    for (index, segment) in twice.split(['/', '\\']).skip(1).enumerate() {
-        let name = segment.split(';').next().unwrap_or_default().trim_end_matches(['.', ' ']);
+    for (index, name) in segments(path).iter().enumerate() {
         if name == ".octelium" && (index == 0 || has_dots) {
             return true;
         }
@@ -145,4 +141,18 @@ pub fn is_reserved(path: &str) -> bool {
         has_dots |= name.is_empty();
     }
     false
+}
+
+/// Whether the gateway, or a provider behind an egress Service, might answer a path with a token for voice.
+pub fn is_for_secret(path: &str) -> bool {
+    let mut rest = segments(path).into_iter().skip_while(|name| !name.eq_ignore_ascii_case("realtime"));
+    rest.any(|name| name.eq_ignore_ascii_case("client_secrets"))
+}
+
+/// As the most lenient server reads them.
+fn segments(path: &str) -> Vec<String> {
+    let once = percent_decode_str(path).decode_utf8_lossy();
+    let twice = percent_decode_str(&once).decode_utf8_lossy();
+    let name = |segment: &str| segment.split(';').next().unwrap_or_default().trim_end_matches(['.', ' ']).to_owned();
+    twice.split(['/', '\\']).skip(1).map(name).collect()
 }

@@ -39,11 +39,17 @@ pub(super) fn warnings(spec: &Spec) -> Vec<String> {
 
 /// Each begins with its member's name.
 fn of_price(price: &Price, has_output: bool) -> Vec<String> {
-    let Price { input, output, cache_read, cache_write, .. } = price;
+    let Price { input, output, cache_read, cache_write, audio_input, audio_output, .. } = price;
     let charged = |text: &str| text.parse::<f64>().ok().filter(|dollars| *dollars > 0.0);
     let mut warnings = Vec::new();
-    for (member, text) in [("input", input), ("output", output), ("cacheRead", cache_read), ("cacheWrite", cache_write)]
-    {
+    for (member, text) in [
+        ("input", input),
+        ("output", output),
+        ("cacheRead", cache_read),
+        ("cacheWrite", cache_write),
+        ("audioInput", audio_input),
+        ("audioOutput", audio_output),
+    ] {
         if let Some(dollars) = charged(text).filter(|dollars| *dollars < PLAUSIBLE_PRICE_MIN) {
             let meant = dollars * 1e6;
             warnings.push(format!("{member}: is for a million tokens; if ${dollars} is for one, write {meant:.0}"));

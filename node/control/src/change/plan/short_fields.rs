@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use octelium_api::{
-    Object, allow,
+    Object, a2a, allow,
     core::service::Spec,
     level::{self, Level},
     long_form,
@@ -86,7 +86,7 @@ fn restrictions(object: &Object) -> Counts {
     counts
 }
 
-/// Those of the short fields.
+/// Those of the short fields, and `a2a`, without which everybody would reach all tasks.
 fn counts(spec: &Spec) -> Counts {
     let own = [
         ("spec.upstream", !long_form::upstream::of(spec).is_empty()),
@@ -95,6 +95,7 @@ fn counts(spec: &Spec) -> Counts {
         ("spec.egressOverrides", !spec.egress_overrides.is_empty()),
         ("spec.rateLimit", !spec.rate_limit.is_empty()),
         ("spec.upstreamAuth", spec.upstream_auth.is_some()),
+        ("spec.config.http.a2a", a2a::is_served(spec)),
     ];
     let mut counts: BTreeMap<_, _> =
         own.into_iter().filter(|(_, is_set)| *is_set).map(|(path, _)| (path.to_owned(), 1)).collect();

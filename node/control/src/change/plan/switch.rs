@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use octelium_actors::{login, policies::PolicyCache};
 use octelium_api::{
-    Kind, Object, config,
+    Kind, Object, a2a, config,
     core::service::spec::config::{Type, http::header::host},
     edition::HTTP_READ_ONLY,
     grants, llm, long_form, mcp, scope, task,
@@ -247,7 +247,7 @@ fn remedy(after: &Roles<'_>, user: &Arc<Stored>, way: &Object, role: &Role) -> S
 fn starts_translating(object: &Object) -> bool {
     let Some(spec) = rules::service_spec(object).filter(|spec| spec.route.is_none()) else { return false };
     let spec = long_form::expanded(spec);
-    if llm::is_served(&spec) || mcp::is_served(&spec) {
+    if llm::is_served(&spec) || mcp::is_served(&spec) || a2a::is_served(&spec) {
         return false;
     }
 

@@ -40,7 +40,8 @@ impl Plan {
                 let message = "a task has its parent's Policies and none of its own";
                 found.push(Violation::at(format!("{}spec.authorization", put.path), message));
             }
-            if expires_unix(&put.object) > expires_unix(&before.object) {
+            let is_renewal = !put.by_hand && task::of(&before.object).is_some_and(|it| !it.voice_session.is_empty());
+            if expires_unix(&put.object) > expires_unix(&before.object) && !is_renewal {
                 let message = "a task can't be prolonged; start another";
                 found.push(Violation::at(format!("{}spec.expiresAt", put.path), message));
             }

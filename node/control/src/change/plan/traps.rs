@@ -9,7 +9,7 @@ use std::{
 };
 
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, a2a,
     core::{
         policy::{Spec, spec::Rule},
         service::{self, spec::Mode},
@@ -192,6 +192,7 @@ fn idle_requirements(spec: &service::Spec) -> Vec<String> {
     let protocols = [
         ("ctx.request.mcp", mcp::is_served(spec)),
         ("ctx.request.llm", llm::is_served(spec)),
+        ("ctx.request.a2a", a2a::is_served(spec)),
         ("ctx.request.openapi", openapi::block(spec).is_some()),
         ("ctx.request.grpc", long_form::mode(spec) == Mode::Grpc),
     ];

@@ -105,6 +105,10 @@ impl Search<'_> {
             _ if self.upstream.is_grpc && !is_grpc => {
                 return Finding::new(State::Warning, "It doesn't answer with gRPC.", None);
             }
+            300..400 | 404 if let Some(agent) = &self.check.route.a2a => {
+                let remedy = elsewhere("Correct the upstream's URL, or name the card's path with `--a2a-card`.");
+                return Finding::new(State::Failed, format!("It has no agent card at `{}`.", agent.card_path), remedy);
+            }
             500.. | 421 => State::Failed,
             400 | 403 => State::Warning,
             _ => return Finding::new(State::Passed, "", None),

@@ -11,7 +11,7 @@ use octelium_actors::{
 };
 use octelium_api::{control::explanation::Verdict, name::API_SERVICE};
 use octelium_http::{Code, Rejection};
-use octelium_policy::{LlmField, McpField, OpenApiField, OwnedRequest, Request, Value};
+use octelium_policy::{A2aField, LlmField, McpField, OpenApiField, OwnedRequest, Request, Value};
 use serde_json::Value as Json;
 
 use super::{
@@ -222,6 +222,14 @@ fn add_operation(Seen { request, unknown, .. }: &mut Seen, route: &Route, mcp_se
     request.openapi = OpenApiField::ALL.iter().map(member).collect();
 }
 
+/// Gives a request to an agent its recorded method. A record from before the Service had `a2a` has none.
+fn add_a2a_method(Seen { request, unknown, .. }: &mut Seen, record: &Recorded) {
+    match record.text("/entry/info/http/a2a/method") {
+        "" => unknown.push("a2a"),
+        method => request.a2a.push((A2aField::Method, Ok(Value::string(method)))),
+    }
+}
+
 /// The variant of the Service for the recorded path, if that needs no log-in.
 fn anonymous_variant<'r>(route: &'r Route, record: &Recorded) -> Option<&'r Arc<Route>> {
     let routes = route.anonymous.as_ref().filter(|_| record.mcp_service().is_empty())?;
@@ -271,6 +279,9 @@ impl World {
         }
         add_provider_models(&mut case.seen, route);
         add_operation(&mut case.seen, route, record.mcp_service(), record.text("/entry/info/http/operation"));
+        if route.a2a.is_some() {
+            add_a2a_method(&mut case.seen, record);
+        }
         self.reader.reread(&mut case.seen.request, route);
         if route.access == Access::Session && !case.seen.is_preflight {
             self.recall_caller(record, route, &mut case);

@@ -153,9 +153,9 @@ impl Failure<'_> {
         remedies.into_iter().flatten().collect()
     }
 
-    /// Models and tools have their own clients, settings and checks.
+    /// Models, tools and agents have their own clients, settings and checks.
     fn is_application(&self) -> bool {
-        self.route.llm.is_none() && self.route.mcp.is_none()
+        self.route.llm.is_none() && self.route.mcp.is_none() && self.route.a2a.is_none()
     }
 
     fn symptom(&self) -> Option<Symptom> {

@@ -9,7 +9,7 @@ use octelium_actors::{
     sessions::{SessionEntry, task},
 };
 use octelium_api::{
-    Kind, Object,
+    Kind, Object, a2a,
     control::{SampleCaller, SampleRequest},
     long_form::egress,
     name::{self, API_SERVICE},
@@ -94,6 +94,7 @@ impl World {
         case.routes = Some(self.routes.clone());
         case.is_assumed = !caller.user.is_empty();
         let is_default_path = url.target == "/" && !(sample.model.is_empty() && sample.tool.is_empty());
+        let is_for_card = route.a2a.is_some() && method.is_none() && sample.body.is_empty();
         case.seen = self.reader.read(&Question {
             routes: self.routes.clone(),
             route: route.clone(),
@@ -107,6 +108,7 @@ impl World {
             is_https: url.is_https.unwrap_or(route.is_public),
             target: match url.target {
                 _ if is_default_path => String::new(),
+                "" | "/" if is_for_card => a2a::CARD_PATH.to_owned(),
                 query if query.starts_with('?') => format!("/{query}"),
                 target => target.to_owned(),
             },

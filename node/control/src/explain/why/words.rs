@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Each gate's reason, what it means, and what opens it. `USER`, `SESSION`, `KEY` and `SERVICE` stand for names.
-const GATES: [(&str, &str, &str); 19] = [
+const GATES: [(&str, &str, &str); 20] = [
     (
         "SESSION_NOT_ACTIVE",
         "The Session waits for approval, or was rejected.",
@@ -66,6 +66,7 @@ const GATES: [(&str, &str, &str); 19] = [
         "The Service doesn't take the JWT or certificate that started the task.",
         "Add its provider to the Service's `bearerProviders` or `certificateProviders`.",
     ),
+    ("TASK_VOICE", "A client secret only opens voice conversations.", "Use a key for other requests."),
     ("TASK_SERVICE", "The task's Services don't include this one.", "Start a task with another `--service`."),
     ("TASK_MODEL", "The task's models don't include this one.", "Start a task with another `--model`."),
     (

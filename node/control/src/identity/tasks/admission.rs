@@ -31,6 +31,9 @@ pub enum Admission {
 
 impl Admission {
     pub fn of(session: &SessionEntry, method: Grpc<'_>) -> Self {
+        if session.voice_session().is_some() {
+            return Self::Never;
+        }
         if method.service_full_name == CONTROL && METHODS.contains(&method.method) {
             return Self::UnlessDenied;
         }

@@ -43,6 +43,9 @@ fn too_much(path: &str, message: String) -> Rejection {
 
 /// The name and limits of a child of `parent`. Its lists have yet to pass [`check`].
 pub(super) fn of(parent: &SessionEntry, request: &CreateTaskRequest) -> Result<Task, Rejection> {
+    if parent.voice_session().is_some() {
+        return Err(too_much("", "a client secret can't make other tokens; use a key".to_owned()));
+    }
     let chain = parent.tasks();
     if chain.len() >= DEPTH_MAX {
         let message =

@@ -86,12 +86,19 @@ fn check_room(state: &State, parent: &SessionEntry, ended: &HashSet<Order>) -> R
 
     // Long lists or claims make a task several times as large as usual.
     let all = count(Term::Tasks);
-    if all >= ALL_MIN && memory::known_limit().is_some_and(|limit| state.footprint() > limit / 100 * PERCENT_MAX) {
+    if all >= ALL_MIN {
+        check_memory(state)?;
+    }
+    check(all, all_max(), "the cluster")
+}
+
+pub(super) fn check_memory(state: &State) -> Result<(), Rejection> {
+    if memory::known_limit().is_some_and(|limit| state.footprint() > limit / 100 * PERCENT_MAX) {
         let message =
             "the cluster's resources leave no memory for another task; end some, or give all nodes more memory";
         return Err(Rejection::new(Code::ResourceExhausted, message));
     }
-    check(all, all_max(), "the cluster")
+    Ok(())
 }
 
 fn count_below(state: &State, uid: &str, ended: &HashSet<Order>) -> usize {

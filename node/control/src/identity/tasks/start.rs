@@ -65,6 +65,15 @@ pub(crate) struct Started {
     pub access_token: String,
 }
 
+/// How long the parts of a new task last.
+#[derive(Clone, Copy)]
+pub(super) struct Lifetimes {
+    pub token: Duration,
+    pub task: Duration,
+    /// How long renewals can make the task last in all.
+    pub renewable: Option<Duration>,
+}
+
 /// `CreateTask`.
 pub(crate) async fn create(
     inner: &Inner,
@@ -90,6 +99,22 @@ pub(crate) async fn start(
         let checked = inner.one_listing(move || grant::check(&view, &asked)).await;
         checked.map_err(|status| Rejection::new(status.code(), status.message()))??;
     }
+
+    let lifetimes = |now_unix: i64| {
+        let life = grant::life(parent, request.duration_seconds, now_unix)?;
+        Ok(Lifetimes { token: life, task: life, renewable: None })
+    };
+    commit(inner, parent, grant, &request.resumes, &lifetimes).await
+}
+
+/// Stores a task, and waits for its entry. `lifetimes` gets the time of the start.
+pub(super) async fn commit(
+    inner: &Inner,
+    parent: &Parent,
+    grant: Task,
+    resumes: &[String],
+    lifetimes: &(dyn Fn(i64) -> Result<Lifetimes, Rejection> + Sync),
+) -> Result<Started, Rejection> {
     let actor = Actor { operation: "task".to_owned(), ..Actor::default() };
     let starting = inner.store.change(&actor, |plan| {
         if recovery::is_closed(plan.state()) {
@@ -98,10 +123,10 @@ pub(crate) async fn start(
         if parent.session.bearer.is_none() && plan.get(Kind::Session, &parent.session.reference.uid).is_none() {
             return Err(session_ended());
         }
-        let life = grant::life(parent, request.duration_seconds, plan.now().unix())?;
+        let life = lifetimes(plan.now().unix())?;
         limits::make_room(plan, &parent.session)?;
         let session = session(plan, parent, grant.clone(), life).ok_or_else(session_ended)?;
-        let resumed = resume::marks_of(inner, plan, &parent.session.user.reference.uid, &request.resumes)?;
+        let resumed = resume::marks_of(inner, plan, &parent.session.user.reference.uid, resumes)?;
         make_with_marks(inner, plan, &parent.session, session, &resumed)
             .map_err(|error| Rejection::new(Code::FailedPrecondition, error.to_string()))
     });
@@ -114,7 +139,7 @@ pub(crate) async fn start(
     let tokens = session_of(done.object(&done.value)).and_then(|session| tokens(session, &inner.token_keys()));
     let unusable = || Rejection::new(Code::Unavailable, "the task's parent has changed meanwhile; try again");
     let ((entry, task), tokens) = entry.zip(task).zip(tokens).ok_or_else(unusable)?;
-    let task = control::Task { has_resumed: !request.resumes.is_empty() && resume::is_available(inner), ..task };
+    let task = control::Task { has_resumed: !resumes.is_empty() && resume::is_available(inner), ..task };
     Ok(Started { entry, task, access_token: tokens.access })
 }
 
@@ -148,17 +173,19 @@ fn make_with_marks(
     Ok(id)
 }
 
-fn session(plan: &Plan, parent: &Parent, grant: Task, life: Duration) -> Option<Session> {
+fn session(plan: &Plan, parent: &Parent, grant: Task, life: Lifetimes) -> Option<Session> {
     let (user, now) = (&parent.session.user, plan.now());
     let authentication = Authentication {
         set_at: Some(now.timestamp()),
         token_id: Uuid::new_v4().to_string(),
-        access_token_duration: Some(duration::from_std(life)),
+        access_token_duration: Some(duration::from_std(life.token)),
+        // Nobody gets that token, but the sweeper leaves a Session that could be refreshed.
+        refresh_token_duration: life.renewable.map(duration::from_std),
         ..Authentication::default()
     };
     Some(Session {
         metadata: Some(Metadata { name: session_name(plan, user.resource()?), ..Metadata::default() }),
-        spec: Some(Spec { expires_at: Some(now.later(life)), state: State::Active.into(), authorization: None }),
+        spec: Some(Spec { expires_at: Some(now.later(life.task)), state: State::Active.into(), authorization: None }),
         status: Some(Status {
             user_ref: Some(grant::lasting(&user.reference)),
             r#type: Type::Clientless.into(),

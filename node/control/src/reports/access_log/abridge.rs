@@ -19,7 +19,7 @@ type Kept = (&'static str, &'static str);
 
 /// Header rules may have changed `userAgent`, `origin` and `referer`.
 const OF_HTTP: [Kept; 3] = [
-    ("", "httpVersion mcpService"),
+    ("", "httpVersion mcpService a2a"),
     ("/request", "method scheme hasQuery path uri bodyBytes"),
     ("/response", "code contentType bodyBytes"),
 ];

@@ -91,6 +91,7 @@ impl TaskRecord {
             models: texts(&start["models"]),
             tools: texts(&start["tools"]),
             budget: text(&start["budget"]).to_owned(),
+            voice_session: String::new(),
             is_ceiling: start["isCeiling"] == true,
             actor_ref: start.get("actor").map(|name| reference(&Value::Null, name)),
         };
@@ -124,6 +125,7 @@ impl TaskRecord {
             _ if self.is_start() => (Type::Start, text(&record["task"]["name"]).to_owned()),
             _ if is_inference => (Type::Model, model.to_owned()),
             "tools/call" => (Type::Tool, text(&mcp["name"]).to_owned()),
+            "" if let Some(method) = http["a2a"]["method"].as_str() => (Type::Request, method.to_owned()),
             "" => (
                 Type::Request,
                 format!("{} {}{}", text(&http["request"]["method"]), self.egress(), text(&http["request"]["path"])),
@@ -154,7 +156,10 @@ impl TaskRecord {
 
     fn outcome(&self) -> Outcome {
         let record = &self.0;
-        let has_error = record["entry"]["info"]["mcp"]["isError"] == true || !record["grpcStatus"].is_null();
+        let info = &record["entry"]["info"];
+        let has_error = info["mcp"]["isError"] == true
+            || info["http"]["a2a"]["errorCode"].is_number()
+            || !record["grpcStatus"].is_null();
         match traffic::Outcome::of_record(record) {
             _ if record["error"]["code"] == Code::ApprovalRequired.text() => Outcome::NeedsApproval,
             traffic::Outcome::Denied | traffic::Outcome::Limited => Outcome::Refused,

@@ -1,6 +1,7 @@
 //! The URLs of a Service, as its clients want them.
 
 use octelium_actors::router::Route;
+use octelium_api::a2a;
 use octelium_control::login::{Logins, Protocol};
 use url::Url;
 
@@ -11,6 +12,8 @@ pub struct Address {
     pub protocols: Vec<Protocol>,
     /// The URL of its MCP endpoint.
     pub mcp: Option<String>,
+    /// The URL of its card, if it is an A2A agent.
+    pub agent_card: Option<String>,
     /// What stands before the paths of its API, unless it serves only models or MCP.
     pub api: Option<String>,
 }
@@ -33,7 +36,8 @@ impl Address {
         let is_exclusive = route.llm.as_ref().is_some_and(|it| it.is_exclusive)
             || route.mcp.as_ref().is_some_and(|it| it.is_exclusive);
         let api = (!is_exclusive).then(|| origin.clone() + route.openapi.as_ref().map_or("", |api| &api.base_path));
-        Self { host, origin, protocols, mcp, api }
+        let agent_card = route.a2a.as_ref().map(|_| origin.clone() + a2a::CARD_PATH);
+        Self { host, origin, protocols, mcp, agent_card, api }
     }
 
     /// The base URL of a protocol's SDKs. Only OpenAI's leave the version to it.
@@ -50,7 +54,7 @@ impl Address {
             Protocol::Bedrock => "Bedrock clients",
         };
         let models = self.protocols.iter().map(|protocol| (label(*protocol), self.base(*protocol)));
-        let others = [("MCP clients", &self.mcp), ("Base URL", &self.api)];
+        let others = [("MCP clients", &self.mcp), ("Base URL", &self.api), ("Agent card", &self.agent_card)];
         models.chain(others.into_iter().filter_map(|(label, url)| Some((label, url.clone()?)))).collect()
     }
 }

@@ -38,7 +38,7 @@ fn pretty(json: &Value) -> String {
     format!("{json:#}")
 }
 
-/// `list` says whether they are for `models`, for `tools`, or else for a plain API.
+/// `list` says whether they are for `models`, for `tools`, or else for an A2A agent or a plain API.
 pub fn of(route: &Route, address: &Address, list: &str, model: Option<&Model>) -> Vec<Snippet> {
     let writer = Writer { route, address, has_key: route.access == Access::Session };
     match (list, &address.mcp, &address.api) {
@@ -49,6 +49,7 @@ pub fn of(route: &Route, address: &Address, list: &str, model: Option<&Model>) -
             writer.sdks(name, embeds).into_iter().chain(agents).collect()
         }
         (_, Some(url), _) => writer.mcp_clients(url),
+        (.., Some(url)) if route.a2a.is_some() => writer.a2a_clients(url),
         (.., Some(url)) if route.mode != Mode::Grpc && route.openapi.is_none() => {
             vec![writer.curl(&format!("{url}/"), &[], None)]
         }
@@ -107,6 +108,31 @@ impl Writer<'_> {
         };
         let headers: &[&str] = if protocol == Protocol::Anthropic { &["Anthropic-Version: 2023-06-01"] } else { &[] };
         self.curl(&(self.address.base(protocol) + &path), headers, Some(body))
+    }
+
+    fn a2a_clients(&self, url: &str) -> Vec<Snippet> {
+        let message = json!({ "messageId": "1", "role": "ROLE_USER", "parts": [{ "text": "Hello" }] });
+        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "SendMessage", "params": { "message": message } });
+        let curl = self.curl(&format!("{url}/"), &["A2A-Version: 1.0"], Some(call));
+
+        let headers =
+            if self.has_key { r#", headers={"Authorization": "Bearer " + os.environ["GW_KEY"]}"# } else { "" };
+        let code = format!(
+            r#"import asyncio, os, uuid, httpx
+from a2a.client import ClientConfig, create_client
+from a2a.types import Message, Part, Role, SendMessageRequest
+
+async def main():
+    http = httpx.AsyncClient(timeout=300{headers})
+    client = await create_client({url}, ClientConfig(httpx_client=http))
+    message = Message(message_id=str(uuid.uuid4()), role=Role.ROLE_USER, parts=[Part(text="Hello")])
+    async for event in client.send_message(SendMessageRequest(message=message)):
+        print(event)
+
+asyncio.run(main())"#,
+            url = string(url),
+        );
+        vec![curl, Snippet { id: "a2a-python", title: "A2A SDK for Python", hint: "Needs: pip install a2a-sdk", code }]
     }
 
     fn output_max(&self) -> u64 {

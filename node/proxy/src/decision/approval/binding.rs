@@ -56,6 +56,7 @@ pub(super) async fn describe(
     let caller = caller.ok_or_else(|| Rejection::new(Code::Denied, "nobody approves an anonymous request"))?;
     // No other request has this pseudo-header, so none shares an approval with a push.
     bound.extend(push.map(|push| (&b":push"[..], push.identity.as_bytes())));
+    let content = request.protocol.repeatable(&content).map_or(content, Bytes::from);
     let content = if push.is_some() { Cow::default() } else { compact(request, &content) };
     Ok(Some(Wanted {
         session: caller.session.clone(),

@@ -9,7 +9,7 @@ use octelium_llm::{Endpoint, Recognized, references::Layout};
 use octelium_translate::{Refused, Way, needs_rewriting, needs_translation};
 use tokio::time::Instant;
 
-use super::{Attempts, OpenAttempt};
+use super::{Attempts, OpenAttempt, connect};
 use crate::{
     exchange::Exchange,
     llm::{
@@ -70,7 +70,9 @@ impl Attempts {
         let endpoint = translated.as_ref().map(|route| route.endpoint);
         let (began, first_step) = (Instant::now(), self.exchange.request.timeline.len());
         let is_sent = refusal.is_none();
-        let running = is_sent.then(|| self.call.meter.borrow().begin(&candidate, endpoint, &self.incoming.body, began));
+        let is_charged = is_sent && recognized.endpoint != Endpoint::Realtime;
+        let running =
+            is_charged.then(|| self.call.meter.borrow().begin(&candidate, endpoint, &self.incoming.body, began));
         self.await_journal().await?;
         let attempt = Attempt { candidate, began, first_step, status: None, cause: None, took: None, queued, is_sent };
         self.call.meter.0.borrow_mut().open(attempt, running.flatten(), endpoint);
@@ -140,6 +142,9 @@ impl Attempts {
         if !candidate.target.standby_for.is_empty() && self.call.meter.borrow().attempts.is_empty() {
             let message = "only standbys with `standbyFor` could serve this request; use another model".into();
             return Ok(Err(Refused { param: "model".into(), message }));
+        }
+        if recognized.endpoint == Endpoint::Realtime {
+            return connect::outgoing(candidate, recognized).map(Ok);
         }
         if self.call.ollama.is_none() && refuses_effort(plan, candidate, &incoming.body) {
             let message = "this model doesn't reason; leave `reasoning_effort` out, or send `drop_params: true`".into();

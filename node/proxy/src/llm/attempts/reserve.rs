@@ -21,18 +21,8 @@ impl Attempts {
             recognized.endpoint,
             self.route.llm.as_ref().and_then(|service| service.output_max()),
         )?;
-        self.call.meter.0.borrow_mut().account = Some(Account {
-            proxy: self.proxy.clone(),
-            route: self.route.clone(),
-            session: self.exchange.session().cloned(),
-            payer: self.plan.payer.clone(),
-            end_user: self.call.end_user().into(),
-            unix: self.plan.unix_nanos / 1_000_000_000,
-            protocol: recognized.protocol,
-            endpoint: recognized.endpoint,
-            prompt: self.plan.prompt.clone(),
-            model: self.plan.model.clone(),
-        });
+        self.call.meter.0.borrow_mut().account =
+            Some(Account::new(&self.proxy, &self.route, &self.exchange, &self.call, &self.plan));
         // The wait leaves the model some of its `timeout`.
         let wait = self.proxy.budget_wait.min((deadline - self.call.started) / 2);
         Ok(Admission { endpoint: recognized.endpoint, wait })

@@ -2,14 +2,18 @@
 
 use std::pin::{Pin, pin};
 
+use bytes::Bytes;
 use octelium_llm::{Cause, Recognized};
 use octelium_translate::Back;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Answer, Attempts, OpenAttempt, events::Events, receive::Receiver, remove};
+use super::{Answer, Attempts, OpenAttempt, connect, events::Events, receive::Receiver, remove};
 use crate::{
     RouteContext,
-    llm::{Call, conversations, failed::Failed, meter::UPDATE_INTERVAL, ollama::upstream, queue, stored::Sealing},
+    llm::{
+        Call, conversations, failed::Failed, meter::UPDATE_INTERVAL, ollama::upstream, queue, stored::Sealing,
+        voice::handshake::Offer,
+    },
     observe::telemetry::timeline,
     respond::{Code, Rejection},
     upstream::header_rules,
@@ -38,6 +42,7 @@ impl Attempts {
         }
         // Without a stream, the first token comes with the last.
         let first_token_timeout = self.plan.model.first_token_timeout.filter(|_| self.plan.prompt.is_stream);
+        let first_token_timeout = first_token_timeout.or(self.call.is_voice().then_some(connect::TIMEOUT));
         let of_caller = self.call.attempt_timeout(&self.plan);
         let limit = first_token_timeout
             .into_iter()
@@ -97,17 +102,20 @@ impl Attempts {
         if config.is_from_caller {
             call.use_own_account(prepared.headers())?;
         }
+        let offer = call.is_voice().then(|| Box::new(Offer::add(prepared.headers())));
         let mut response = proxy.forwarder.deliver(exchange, route, routes, prepared).await?;
         call.report.borrow_mut().evidence.request_id = exchange.outcome.upstream_id.take();
         if let Some(attempt) = call.meter.0.borrow_mut().attempts.last_mut() {
             attempt.status = Some(response.status.as_u16());
         }
+        let offer = offer.filter(|_| response.status.as_u16() < 300);
+        let socket = offer.map(|offer| offer.check(&mut response).map(Box::new)).transpose()?;
         remove(&mut response.headers, if config.is_from_caller { &["set-cookie"] } else { &REMOVED_FROM_RESPONSE });
         header_rules::response(exchange, &mut response);
         if let Some(sealing) = sealing {
             sealing.apply(&mut response, &self.incoming.reserver);
         }
-        if !response.status.is_success() {
+        if !response.status.is_success() && socket.is_none() {
             return Err(Box::pin(Failed::of_response(response, call, back, Some(&self.incoming.reserver))).await);
         }
         if let Some(reader) = self.ollama.take() {
@@ -118,7 +126,7 @@ impl Attempts {
             let _counted = (exchange.outcome.endpoint.take(), exchange.outcome.load.take());
             let upstream_session = exchange.request.upstream_session.take();
             Box::pin(self.gather(&mut response, recognized.endpoint, back)).await?;
-            return Ok(Answer { response, rest: None, upstream_session });
+            return Ok(Answer { response, rest: None, upstream_session, socket: None });
         }
         let reserver = &self.incoming.reserver;
         let events = Events {
@@ -130,11 +138,15 @@ impl Attempts {
             _load: exchange.outcome.load.take(),
             slot: None,
         };
+        if socket.is_some() {
+            let upstream_session = exchange.request.upstream_session.take();
+            return Ok(Answer { response, rest: Some((Bytes::new(), events)), upstream_session, socket });
+        }
         let (prompt, owner) = (&*self.plan.prompt, exchange.request.owner());
         let back = back.map(|back| back.with_key(conversations::key(call)));
         let receiver = Receiver { call, route: recognized, prompt, back, reserver, owner };
         let rest = receiver.read(&mut response, events).await?;
-        Ok(Answer { response, rest, upstream_session: exchange.request.upstream_session.take() })
+        Ok(Answer { response, rest, upstream_session: exchange.request.upstream_session.take(), socket: None })
     }
 }
 

@@ -1,7 +1,7 @@
 //! How much of a budget a request needs. A ceiling reserves the worst case, and any other budget the usual one.
 
 use octelium_actors::router::models::{ModelRoute, TokenLimit};
-use octelium_llm::{Endpoint, Prompt, Reading, Usage};
+use octelium_llm::{Endpoint, Media, Prompt, Reading, Usage};
 
 use super::tokens;
 use crate::llm::plan::Candidate;
@@ -60,6 +60,8 @@ impl<'a> Need<'a> {
     pub fn most(&self, candidates: &[Candidate]) -> u64 {
         let output = |candidate: &Candidate| match candidate.output_max.map(|max| max.min(PLAUSIBLE_OUTPUT_MAX)) {
             Some(max) if !self.limit.budget.is_ceiling => self.usual_output.clamp(max.div_ceil(OUTPUT_FACTOR_MAX), max),
+            // Every open conversation holds this, also while nobody speaks.
+            None if self.prompt.media == Some(Media::Voice) => self.usual_output,
             _ => self.maximum(candidate),
         };
         candidates.iter().map(|candidate| self.with_output(candidate, output(candidate))).max().unwrap_or_default()

@@ -54,7 +54,7 @@ impl Redactor {
     }
 
     /// Only whole ones are sought. Otherwise a caller who has guesses echoed could learn a credential piece by piece.
-    fn without_credentials(&self, text: &str) -> String {
+    pub fn without_credentials(&self, text: &str) -> String {
         self.credentials.iter().fold(text.to_owned(), |text, credential| text.replace(credential, GAP))
     }
 

@@ -7,7 +7,7 @@ use http::{HeaderValue, StatusCode, header};
 use octelium_actors::router::models::{Models, Target};
 use octelium_http::{Body, Response};
 use octelium_llm::{
-    Recognized,
+    Endpoint, Recognized,
     batch::Line,
     edit::Change,
     json::{self, Json},
@@ -91,6 +91,7 @@ impl Checker<'_> {
                 route.protocol == protocol
                     && route.endpoint.names_model()
                     && !route.endpoint.is_storage()
+                    && route.endpoint != Endpoint::ClientSecret
                     && !route.endpoint.is_of_cohere()
             })
             .filter(|route| service.is_some_and(|service| service.serves(route.endpoint)))

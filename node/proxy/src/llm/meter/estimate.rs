@@ -108,6 +108,9 @@ impl Estimator<'_> {
 
     /// The output of a response that breaks off now, regardless of its maximum.
     pub fn output_so_far(&self) -> u64 {
+        if let Some(usage) = self.of_voice() {
+            return usage.output;
+        }
         let earlier = if self.may_reason() { self.silence.earlier_seconds } else { 0 };
         let reported = self.reading.usage.map_or(0, |usage| usage.output);
         self.output(earlier + (self.now - self.silence.since).as_secs()).max(reported) + TOKENS_IN_FLIGHT
@@ -132,7 +135,15 @@ impl Estimator<'_> {
         TOKENS_MAX.min(if self.stream.is_some() { seen.saturating_add(unseen) } else { seen.max(unseen) })
     }
 
+    /// A conversation's reader makes its own estimates, from the length of the audio.
+    fn of_voice(&self) -> Option<Usage> {
+        (self.account.endpoint == Endpoint::Realtime).then(|| self.reading.usage.unwrap_or_default())
+    }
+
     fn with_output(&self, output: u64) -> Usage {
+        if let Some(usage) = self.of_voice() {
+            return usage;
+        }
         if let Some(usage) = self.quote().media_usage(self.reading) {
             return self.reading.usage.filter(|reported| reported.output > usage.output).unwrap_or(usage);
         }

@@ -257,6 +257,7 @@ impl Record<'_> {
             if let Some(tool) = &self.exchange.request.tool {
                 out.text("mcpService", &tool.service);
             }
+            protocol::observe::extend_http(out, self.exchange);
         });
     }
 }

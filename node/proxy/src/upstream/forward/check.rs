@@ -19,6 +19,7 @@ use crate::{
     exchange::Exchange,
     grpc,
     observe::symptoms::upstream::{Addresses, Sent, is_grpc},
+    protocol,
     respond::{Code, Rejection},
     upstream::{header_rules, response_edits, url_map},
 };
@@ -104,6 +105,7 @@ fn as_caller(cx: RouteContext<'_>, exchange: &mut Exchange, probe: &Probe) -> Re
         egress::position_of(&probe.config.name).and_then(|position| cx.route.egress.get(position).cloned());
     request.method = Method::GET;
     request.target = probe.target.clone().into();
+    protocol::before_check(request, cx.route);
     request.port = Origin::parse(&origin).and_then(|origin| origin.port);
     request.headers.append(&header::ACCEPT, &HeaderValue::from_static("*/*"));
     if probe.has_origin {

@@ -179,7 +179,10 @@ fn logged_headers(headers: &Headers) -> Headers {
 fn target(exchange: &Exchange, route: &Route, config: &EffectiveConfig) -> String {
     let edited = exchange.outcome.effects.edits.target().map(|target| Target::from(target.to_owned()));
     let target = edited.as_ref().unwrap_or(&exchange.request.target);
-    let rewritten = config.path.as_ref().and_then(|rules| path::rewrite(target.path(), rules));
+    let rewritten = match exchange.request.protocol.fixed_path() {
+        Some(path) => Some(path.to_owned()),
+        None => config.path.as_ref().and_then(|rules| path::rewrite(target.path(), rules)),
+    };
     let query = target.query().map(|query| match exchange.request.has_readings && goes_by_query(route, config) {
         true => Cow::Owned(query.replace(';', "%3B")),
         false => Cow::Borrowed(query),

@@ -5,6 +5,7 @@ mod choices;
 mod manifests;
 mod properties;
 mod site;
+mod voice;
 mod world;
 
 use std::{collections::BTreeMap, ops::Range, thread};
@@ -43,6 +44,11 @@ enum Case {
     TeamIsServed,
     BatchIsServed,
     BatchIsOverBudget,
+    VoiceIsServed,
+    BrowserIsServed,
+    TranscriberIsServed,
+    AgentIsServed,
+    ScopeClosesAgent,
     FallbackServes,
     OtherNameIsOverBudget,
     OtherNameIsCharged,
@@ -88,7 +94,7 @@ struct History<'a> {
 impl<'a> History<'a> {
     fn new(seed: usize, site: &'a mut Site, cases: &'a mut BTreeMap<Case, usize>) -> Self {
         let mut dice = Dice(seed as u64);
-        let world = World::choose(&mut dice);
+        let world = World { has_voice: seed % 3 == 2, ..World::choose(&mut dice) };
         Self { seed, dice, lines: vec![format!("{world:?}")], world, site, cases }
     }
 

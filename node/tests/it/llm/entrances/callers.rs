@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
+use super::{mocks::Mocks, voice};
 use crate::{
     people::support::{PORTAL, application, browser::Browser, manifests, person, provider::Provider},
     support::{
@@ -16,6 +17,7 @@ use crate::{
             ask::{Ask, Format, post_json},
         },
         mcp::{self, Client, MODERN},
+        voice::script::Script,
     },
 };
 
@@ -36,7 +38,7 @@ impl Prompt {
         if self == Self::Harmless { "hello" } else { WORD }
     }
 
-    fn model(self) -> &'static str {
+    pub fn model(self) -> &'static str {
         if self == Self::Harmless { "small" } else { "large" }
     }
 
@@ -59,7 +61,7 @@ impl Prompt {
         json!([{ "role": "user", "content": content }])
     }
 
-    fn ask(self, format: Format) -> Ask {
+    pub fn ask(self, format: Format) -> Ask {
         let member = if format == Format::Responses { "input" } else { "messages" };
         let ask = format.ask(self.model()).with(json!({ member: self.messages(format) }));
         let schema = json!({ "type": "object" });
@@ -79,6 +81,13 @@ impl Prompt {
             "options": { "num_predict": if self == Self::Harmless { 100 } else { 5000 } },
             "stream": false,
         })
+    }
+
+    /// `model` is for the rule that reads bodies.
+    fn for_agent(self) -> Value {
+        let task = (self == Self::MarkedWithRawId).then_some("task-of-somebody");
+        let message = json!({ "messageId": "1", "taskId": task, "parts": [{ "text": self.text() }] });
+        json!({ "jsonrpc": "2.0", "id": 1, "method": "SendMessage", "params": { "message": message }, "model": self.model() })
     }
 
     fn arguments(self) -> Value {
@@ -102,6 +111,7 @@ impl Reply {
 
 pub struct Callers<'a> {
     pub gateway: &'a Gateway,
+    mocks: &'a Mocks,
     /// The `User-Agent` of the last prompt, which no other has.
     pub agent: String,
     sent: usize,
@@ -139,7 +149,7 @@ fn id_in(answer: &Answer) -> String {
 }
 
 impl<'a> Callers<'a> {
-    pub async fn new(gateway: &'a Gateway) -> Self {
+    pub async fn new(gateway: &'a Gateway, mocks: &'a Mocks) -> Self {
         let store = async |call: Call| id_in(&*gateway.call(call.token(&gateway.ann)).await);
         let mut files = HashMap::new();
         for prompt in [Prompt::Harmless, Prompt::Marked, Prompt::MarkedWithRawId] {
@@ -149,6 +159,7 @@ impl<'a> Callers<'a> {
         let (token, task) = (gateway.ann.clone(), gateway.api.task(&gateway.ann, json!({})).await.token);
         Self {
             gateway,
+            mocks,
             agent: String::new(),
             sent: 0,
             token,
@@ -193,6 +204,11 @@ impl<'a> Callers<'a> {
             "play" => {
                 return self.play(&[("service", "ai"), ("model", prompt.model()), ("turn", &prompt.text())]).await;
             }
+            "voice" | "live" => return self.converse(entrance, prompt).await,
+            "a2a" => {
+                let answer = self.call(post_json("agent", "/", prompt.for_agent().to_string())).await;
+                return Reply::new(&answer, !answer.text().contains(r#""result""#), answer.code());
+            }
             "tool" => return self.call_tool("api_note", prompt).await,
             "play-tool" => return self.play_tool("api_note", prompt).await,
             _ => panic!("nothing sends a prompt through `{entrance}`"),
@@ -213,6 +229,21 @@ impl<'a> Callers<'a> {
     async fn call_as(&self, token: &str, call: Call) -> Answer {
         let call = call.token(token).header("User-Agent", &self.agent);
         Connection::plain(self.gateway.nodes[0].http).await.call(&call).await
+    }
+
+    async fn converse(&self, entrance: &str, prompt: Prompt) -> Reply {
+        let (target, messages) = voice::conversation(entrance, prompt);
+        let headers = [("Authorization", &*format!("Bearer {}", self.token)), ("User-Agent", &self.agent)];
+        let script = Script { service: "voice", target: &target, headers: &headers, messages: &messages, replies: &[] };
+        let played = script.play(self.gateway.nodes[0].http, &self.mocks.voice).await;
+
+        // A connection and its settings aren't the prompt yet.
+        let received = json!([played.target, played.received]).to_string();
+        if received.contains("Say ") {
+            self.mocks.set_received(received);
+        }
+        let refusal = played.refusal.map(|code| if code.is_empty() { "refused".to_owned() } else { code });
+        Reply { refusal, text: played.text }
     }
 
     async fn call_tool(&self, name: &str, prompt: Prompt) -> Reply {

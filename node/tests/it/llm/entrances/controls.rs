@@ -53,7 +53,8 @@ impl Control {
         serde_saphyr::from_str(&text.replace("$PROCESSOR", &mocks.processor.address)).unwrap()
     }
 
-    /// Two Services with this control: `ai` has models, and `api` has them beside the operations that tools call.
+    /// The Services with this control: `ai` and `voice` have models, and `api` has them beside the operations that tools call.
+    /// `agent` has none.
     pub fn resources(&self, gateway: &Gateway, mocks: &Mocks) -> Vec<Value> {
         let upstream = json!({ "url": mocks.provider.url() });
         let models =
@@ -68,7 +69,8 @@ impl Control {
 
         let mut configs = gateway.configs()[..2].to_vec();
         configs.iter_mut().for_each(|config| config["upstream"] = upstream.clone());
-        configs.push(json!({ "name": "judge", "upstream": { "url": mocks.judge.url() } }));
+        let judge = json!({ "name": "judge", "upstream": { "url": mocks.judge.url() } });
+        configs.push(judge.clone());
         configs.extend(self.chosen.iter().map(|llm| json!({ "name": NAME, "parent": "default", "llm": llm })));
         let choice = json!({ "condition": { "match": "ctx.request.llm.model == 'large'" }, "configName": NAME });
         let service = |name, mode: &str, config: Value, configs: Vec<Value>| {
@@ -77,16 +79,31 @@ impl Control {
             resource("Service", name, with(spec, json!({ "dynamicConfig": dynamic })))
         };
 
+        let agent =
+            json!({ "upstream": upstream, "http": with(json!({ "a2a": { "endpoint": "/a2a" } }), plugins.clone()) });
         let http = with(json!({ "llm": llm, "openapi": { "fromConfig": "operations" } }), plugins.clone());
         let llm = with(with(llm, plugins), json!({ "passThrough": ["BATCHES"] }));
         let long_configs = configs.iter().cloned().map(long_form).collect();
+        let voice = with(llm.clone(), json!({ "passThrough": ["REALTIME"] }));
         let mut all = vec![
+            service("voice", "LLM", json!({ "llm": voice }), for_voice(configs.clone(), mocks)),
             service("ai", "LLM", json!({ "llm": llm }), configs),
             service("api", "HTTP", json!({ "upstream": upstream, "http": http }), long_configs),
         ];
+        all.push(with(
+            service("agent", "HTTP", agent, vec![judge]),
+            json!({ "spec": { "dynamicConfig": { "rules": null } } }),
+        ));
         all.extend(self.budget.clone().map(|spec| resource("Budget", NAME, spec)));
         all
     }
+}
+
+/// The same names for the two providers, so that a control's models fit. The second one speaks Gemini's protocol.
+fn for_voice(mut configs: Vec<Value>, mocks: &Mocks) -> Vec<Value> {
+    configs[..2].iter_mut().for_each(|config| config["upstream"]["url"] = json!(mocks.voice.url()));
+    configs[1]["llm"]["translation"]["upstreamProtocol"] = json!("GEMINI");
+    configs
 }
 
 /// A named configuration as mode HTTP takes it.

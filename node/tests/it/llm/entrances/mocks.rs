@@ -8,11 +8,15 @@ use serde_json::{Value, json};
 use super::{MARK, callers::WORD};
 use crate::{
     ext_proc::mock::Server,
-    support::upstream::{Reply, Seen, Upstream, answer},
+    support::{
+        upstream::{Reply, Seen, Upstream, answer},
+        voice,
+    },
 };
 
 pub struct Mocks {
     pub provider: Upstream,
+    pub voice: voice::Provider,
     /// An authorization server and a guard's webhook, which both refuse the marked prompt.
     pub judge: Upstream,
     /// Writes the mark after the marked prompt's word.
@@ -38,10 +42,15 @@ impl Mocks {
         });
         Self {
             provider: Upstream::start(move |seen| shared.lock().respond(seen)).await,
+            voice: voice::Provider::start().await,
             judge: Upstream::start(judge).await,
             processor: processor.await,
             account,
         }
+    }
+
+    pub fn set_received(&self, prompt: String) {
+        self.account.lock().received = Some(prompt);
     }
 
     /// The last prompt that the provider got since the last call of this. Creating a batch hands it the file's.
@@ -94,6 +103,7 @@ impl Account {
             ["messages", "batches"] => ok(&json!({ "id": id("msgbatch_"), "processing_status": "in_progress" })),
             ["responses"] => ok(&json!({ "id": id("resp_"), "object": "response", "status": "queued", "output": [] })),
             ["responses", "input_tokens"] => ok(&json!({ "object": "response.input_tokens", "input_tokens": 1 })),
+            ["a2a"] => ok(&json!({ "jsonrpc": "2.0", "id": 1, "result": { "task": { "id": id("task-") } } })),
             ["conversations"] => ok(&json!({ "id": id("conv_"), "object": "conversation" })),
             ["conversations", _, "items"] | ["notes"] => ok(&json!({ "object": "list", "data": [] })),
             _ => answer("404 Not Found", &[], ""),

@@ -146,7 +146,7 @@ impl<'c> Edit<'c> {
 
 fn is_alike(old: &Route, new: &Route) -> bool {
     let traits = |route: &Route| {
-        let protocols = [route.llm.is_some(), route.mcp.is_some(), route.openapi.is_some()];
+        let protocols = [route.llm.is_some(), route.mcp.is_some(), route.a2a.is_some(), route.openapi.is_some()];
         (route.mode, route.is_public, route.check_served().is_ok(), route.served_upstreams.is_empty(), protocols)
     };
     old.access == new.access && traits(old) == traits(new) && essence(old) == essence(new)

@@ -18,8 +18,8 @@ use octelium_policy::{Context, Origin, Outlook, Policy, Sifted, Unknown, Value};
 use crate::explain::review::ways::Way;
 
 /// All that is neither the User nor the Service.
-const OF_REQUEST: [&str; 11] =
-    ["request", "http", "grpc", "llm", "mcp", "openapi", "session", "device", "claims", "time", "upstream"];
+const OF_REQUEST: [&str; 12] =
+    ["request", "http", "grpc", "llm", "mcp", "a2a", "openapi", "session", "device", "claims", "time", "upstream"];
 
 #[derive(Default)]
 pub struct Likeness {

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use octelium_api::{
-    Object, allow,
+    Object, a2a, allow,
     core::{
         Service,
         service::spec::{
@@ -105,7 +105,8 @@ pub(crate) fn of_service(console: &Console, object: &Object, may_edit: bool) -> 
         tables.add(console, list, &all, can_add.then(|| url(list.add_path, &[("service", rows.service)])));
     };
 
-    let takes_routes = super::is_application(object) && long_form::is_short(spec) && spec.egress.is_empty();
+    let has_own_paths = spec.egress.is_empty() && !a2a::is_served(spec);
+    let takes_routes = super::is_application(object) && long_form::is_short(spec) && has_own_paths;
     add(&ROUTES, spec.routes.iter().map(|route| rows.route(route)).collect(), takes_routes);
     if let Some(block) = llm(object) {
         add(&MODELS, rows.models(block), !block.providers.is_empty());

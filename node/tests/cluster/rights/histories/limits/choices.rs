@@ -4,6 +4,7 @@ use std::iter::repeat_with;
 
 use super::{
     Dice, Name, Step,
+    voice::Naming,
     world::{
         ALIASES, BUDGETED, Demand, Fact, Holder, KEYS, MODELS, NAMES, PEOPLE, Place, Request, Scope, TASKS, TEAMS,
         When, World, descends,
@@ -13,7 +14,8 @@ use super::{
 impl World {
     pub fn choose(dice: &mut Dice) -> Self {
         let mut world = Self {
-            service: dice.pick(&["ai", "ai", "ai", "web", "web", "web.red"]),
+            service: dice.pick(&["ai", "ai", "ai", "web", "agent", "web.red"]),
+            has_voice: false,
             key: dice.pick(&["ann-key", "blue-key", "cat-key", "own", "own"]),
             may_administer: dice.below(3) == 0,
             targets: ALIASES.map(|_| vec![dice.pick(&MODELS), dice.pick(&MODELS)]),
@@ -58,7 +60,14 @@ impl World {
 
         let request = if self.has_models() {
             let name = dice.pick(&[&NAMES[..], &ALIASES].concat());
-            dice.pick(&[Request::Chat(name), Request::Chat(name), Request::Batch(name)])
+            if self.has_voice {
+                let (provider, _) = self.behind(name)[0].split_once('/').unwrap();
+                Request::Voice(name, dice.pick(&[Naming::Url, Naming::Token, Naming::Message(provider)]))
+            } else {
+                dice.pick(&[Request::Chat(name), Request::Chat(name), Request::Batch(name)])
+            }
+        } else if self.is_agent() {
+            Request::Agent(dice.pick(&["GetAgentCard", "ListTasks", "SendMessage", "SendMessage"]))
         } else {
             let path = dice.pick(&["/", "/", "/admin/users", "/ADMIN"]);
             dice.pick(&[Request::Get(path), Request::Post(path)])
@@ -69,6 +78,7 @@ impl World {
     fn places(&self) -> Vec<Place> {
         match self.has_models() {
             true => [&[Place::Service][..], &["one", "two"].map(Place::Provider), &ALIASES.map(Place::Alias)].concat(),
+            false if self.is_agent() => vec![Place::Service],
             false => vec![Place::Service, Place::Route],
         }
     }
@@ -82,6 +92,7 @@ impl World {
             Fact::Listed(place, _) => self.has(Fact::Allow(place)),
             Fact::Share("red", _) | Fact::HttpReadOnly(Holder::Service) if self.is_of_team() => false,
             Fact::Share(team, _) => !self.facts.iter().any(|it| matches!(*it, Fact::Share(other, _) if other == team)),
+            Fact::Require(Holder::Route, ..) if self.is_agent() => false,
             Fact::Require(Holder::Route, ..) | Fact::HttpReadOnly(_) => !self.has_models(),
             // Creating a batch names no model, and its lines don't write.
             Fact::Require(_, When::SmallModel, Demand::ReadOnly) => false,

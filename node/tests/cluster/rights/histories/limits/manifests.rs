@@ -17,7 +17,7 @@ use crate::support::{
 /// Those that no world changes. A token of output costs a dollar.
 pub fn fixed() -> Vec<Value> {
     let price = json!({ "input_cost_per_token": 0, "output_cost_per_token": 1 });
-    let prices = json!({ "small": price, "small-20260101": price, "large": price });
+    let prices = json!({ "small": price, "small-20260101": price, "large": price, "carrier": price });
     let at_models = rule("ALLOW", "ctx.service.metadata.name == 'ai.default'");
     let mut all = vec![
         resource("Group", "leads", json!({ "authorization": inline(&[at_models]) })),
@@ -77,6 +77,8 @@ impl World {
 
         if self.has_models() {
             spec = with(spec, json!({ "mode": "LLM", "isPublic": true, "config": { "llm": self.llm(&url) } }));
+        } else if self.is_agent() {
+            spec = with(spec, json!({ "upstream": format!("{url}/agent"), "config": { "http": { "a2a": {} } } }));
         } else {
             let route = json!({ "path": "/admin", "upstream": url, "require": self.requirements(Holder::Route) });
             spec = with(spec, json!({ "upstream": url, "routes": [self.with_allow(Place::Route, route)] }));
@@ -85,9 +87,10 @@ impl World {
     }
 
     fn llm(&self, url: &str) -> Value {
+        let kind = if self.has_voice { "OPENAI" } else { "ANTHROPIC" };
         let providers = ["one", "two"].map(|name| {
             let url = format!("{url}/{name}/v1");
-            let provider = json!({ "type": "ANTHROPIC", "name": name, "url": url, "fromSecret": name });
+            let provider = json!({ "type": kind, "name": name, "url": url, "fromSecret": name });
             self.with_allow(Place::Provider(name), provider)
         });
 
@@ -98,7 +101,8 @@ impl World {
             let targets = Vec::from_iter(self.behind(alias).into_iter().map(target));
             models.push(self.with_allow(Place::Alias(alias), json!({ "name": alias, "targets": targets })));
         }
-        json!({ "providers": providers, "models": models, "prices": { "fromConfig": "prices" }, "passThrough": ["BATCHES"] })
+        let routes = ["BATCHES", "REALTIME"];
+        json!({ "providers": providers, "models": models, "prices": { "fromConfig": "prices" }, "passThrough": routes })
     }
 
     fn with_allow(&self, place: Place, owner: Value) -> Value {
@@ -167,6 +171,7 @@ impl World {
         let mark = if self.is_of_team() { "private.red" } else { "private" };
         let when = match when {
             When::Always => json!({}),
+            When::Posting if self.is_agent() => json!({ "when": "ctx.request.a2a.method == 'SendMessage'" }),
             When::Posting => json!({ "when": "ctx.request.http.method == 'POST'" }),
             When::SmallModel => json!({ "when": "'small' in ctx.request.llm.providerModels" }),
             When::Missing => json!({ "when": "ctx.service.spec.attrs.tier == 'gold'" }),

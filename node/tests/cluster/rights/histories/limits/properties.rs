@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Case, History, Outcome, Probe, Step,
+    voice::Naming,
     world::{BUDGETED, Demand, Fact, Holder, NAMES, Place, Request, When, covers, descends, parent},
 };
 
@@ -52,6 +53,7 @@ impl History<'_> {
     fn only_grants_admit(&mut self, probe: &Probe) {
         let Probe { caller, request, outcome, model, .. } = *probe;
         self.note(Case::AllowBoundsPolicy, !self.admits(probe) && self.world.has_wide_rule(caller, request));
+        self.note(Case::AgentIsServed, probe.has_arrived() && self.world.is_agent());
         self.note(Case::TeamIsServed, probe.has_arrived() && ["bot.red", "blue-key"].contains(&caller));
         if outcome == Outcome::Refused {
             return;
@@ -102,6 +104,7 @@ impl History<'_> {
         let is_in_scope = self.world.is_in_scope(caller, request);
         let has_grant = self.world.has(Fact::KeyGrant) && self.world.binds(Holder::Key, caller, request);
         self.note(Case::ScopeRefuses, !is_in_scope && self.admits(probe));
+        self.note(Case::ScopeClosesAgent, !is_in_scope && self.admits(probe) && self.world.is_agent());
         self.note(Case::GrantOfKeyIsVoid, is_in_scope && has_grant && !self.admits(probe));
         if outcome == Outcome::Refused {
             return;
@@ -139,6 +142,9 @@ impl History<'_> {
                 "budgets: {probe:?} has escaped {tiny:?}"
             );
             self.note(Case::BatchIsServed, is_batch);
+            self.note(Case::VoiceIsServed, matches!(probe.request, Request::Voice(_, Naming::Url)));
+            self.note(Case::BrowserIsServed, matches!(probe.request, Request::Voice(_, Naming::Token)));
+            self.note(Case::TranscriberIsServed, matches!(probe.request, Request::Voice(_, Naming::Message(_))));
             self.note(Case::FallbackServes, !self.world.stands_for(asked, model));
         } else {
             let limited = tiny.map(|listed| self.world.behind(listed)).unwrap_or_default();
@@ -157,7 +163,7 @@ impl History<'_> {
         let mut calls = Vec::new();
         for dollars in (0..CHARGED_NAMES).map(|bit| 1_u64 << bit) {
             let asked = self.dice.pick(&NAMES);
-            calls.extend(self.site.spend(asked, dollars).await.map(|model| (asked, model, dollars)));
+            calls.extend(self.site.spend(&self.world, asked, dollars).await.map(|model| (asked, model, dollars)));
         }
 
         let charges = self.site.take_charges().await;

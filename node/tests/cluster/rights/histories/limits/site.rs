@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use octelium_api::{
     Kind, Object,
+    a2a::CARD_PATH,
     control::ClearMarksRequest,
     core::{ListBudgetOptions, Session},
 };
@@ -13,10 +14,11 @@ use serde_json::{Value, json};
 
 use super::{
     Name, Outcome, Probe, manifests,
-    world::{KEYS, MODELS, PAYER, PEOPLE, Request, TASKS, World},
+    voice::{self, Speaker},
+    world::{KEYS, PAYER, PEOPLE, Request, TASKS, World},
 };
 use crate::{
-    fixtures::teams::token,
+    fixtures::{a2a, teams::token},
     support::{
         api::{Api, by_name},
         batches::calls::create_inline,
@@ -26,6 +28,7 @@ use crate::{
         llm::{ask::Format, person, with},
         manifest::resource,
         upstream::{Reply, Seen, Upstream, answer},
+        voice::Provider,
     },
 };
 
@@ -36,6 +39,7 @@ pub struct Site {
     cluster: Cluster,
     connection: Connection,
     upstream: Upstream,
+    voice: Provider,
     /// The model that the last request has reached.
     reached: Arc<Mutex<Option<Name>>>,
     tokens: BTreeMap<Name, String>,
@@ -51,13 +55,14 @@ fn respond(seen: &Seen, reached: &Mutex<Option<Name>>) -> Reply {
     let body: Value = serde_json::from_slice(&seen.body).unwrap_or_default();
     let line = body.pointer("/requests/0/params");
     if let Some(sent) = line.unwrap_or(&body)["model"].as_str() {
-        let name = format!("{}/{sent}", seen.target.split('/').nth(1).unwrap());
-        *reached.lock() = MODELS.into_iter().find(|model| name.starts_with(model));
+        *reached.lock() = Some(voice::reached(&seen.target, sent));
     }
 
     let usage = json!({ "input_tokens": 1, "output_tokens": body["max_tokens"] });
     let (status, body) = match line {
         Some(_) => ("400 Bad Request", json!({ "type": "error", "error": { "type": "invalid_request_error" } })),
+        None if seen.target.ends_with(CARD_PATH) => ("200 OK", json!({ "url": "http://localhost/agent" })),
+        None if seen.target == "/agent" => ("200 OK", json!({ "jsonrpc": "2.0", "id": body["id"], "result": {} })),
         None => ("200 OK", json!({ "type": "message", "content": [], "stop_reason": "end_turn", "usage": usage })),
     };
     answer(status, &[("Content-Type", "application/json")], body.to_string())
@@ -100,7 +105,8 @@ impl Site {
         let tokens = populate(&cluster.api, &applied).await;
 
         let connection = cluster.connect().await;
-        Self { cluster, connection, upstream, reached, tokens, expires_at, applied, spent: BTreeMap::new() }
+        let voice = Provider::start().await;
+        Self { cluster, connection, upstream, voice, reached, tokens, expires_at, applied, spent: BTreeMap::new() }
     }
 
     pub async fn stop(self) {
@@ -123,7 +129,8 @@ impl Site {
 
     /// Applies what differs from the last world.
     pub async fn apply(&mut self, world: &World) {
-        let documents = world.documents(self.upstream.address, &self.expires_at);
+        let upstream = if world.has_voice && world.has_models() { self.voice.address } else { self.upstream.address };
+        let documents = world.documents(upstream, &self.expires_at);
         let changed = Vec::from_iter(documents.iter().filter(|it| !self.applied.contains(it)).cloned());
         let has_new_grant = |key: &Value| {
             let grants = &key["spec"]["grants"];
@@ -144,14 +151,21 @@ impl Site {
     }
 
     pub async fn probe(&mut self, service: Name, caller: Name, request: Request) -> Probe {
+        let was_marked = self.is_marked(caller);
         let call = match request {
             Request::Get(path) => get(service, path),
             Request::Post(path) => post(service, path, ""),
+            Request::Agent("GetAgentCard") => get(service, CARD_PATH),
+            Request::Agent("ListTasks") => a2a::call(service, "ListTasks", json!({ "contextId": "trip" })),
+            Request::Agent(method) => a2a::call(service, method, json!({ "message": { "messageId": "1" } })),
             Request::Chat(name) => Format::Messages.ask(name).max(1).anonymous(),
             Request::Batch(name) => create_inline(&[Format::Messages.ask(name).max(1)]),
+            Request::Voice(name, naming) => {
+                let (outcome, model) = self.speaker(caller).probe(name, naming).await;
+                return Probe { caller, request, outcome, model, was_marked, is_marked: self.is_marked(caller) };
+            }
         };
 
-        let was_marked = self.is_marked(caller);
         let (mut outcome, model) = self.send(caller, call).await;
         // Its lines are decided only after the approval, which therefore admits to nothing yet.
         if matches!(request, Request::Batch(_)) && outcome == Outcome::NeedsApproval {
@@ -161,8 +175,15 @@ impl Site {
     }
 
     /// Has the [`PAYER`] spend so much, and returns the model that has served.
-    pub async fn spend(&mut self, name: Name, dollars: u64) -> Option<Name> {
+    pub async fn spend(&mut self, world: &World, name: Name, dollars: u64) -> Option<Name> {
+        if world.has_voice {
+            return self.speaker(PAYER).spend(name, dollars).await;
+        }
         self.send(PAYER, Format::Messages.ask(name).max(dollars).anonymous()).await.1
+    }
+
+    fn speaker(&self, caller: Name) -> Speaker<'_> {
+        Speaker { cluster: &self.cluster, provider: &self.voice, token: &self.tokens[caller] }
     }
 
     async fn send(&mut self, caller: Name, call: Call) -> (Outcome, Option<Name>) {
@@ -174,7 +195,7 @@ impl Site {
         let model = self.reached.lock().take();
         let outcome = match answer.short() {
             _ if model.is_some() => Outcome::Served,
-            (200, _) | (_, "BUDGET_EXCEEDED") => Outcome::Served,
+            (200, "") | (_, "BUDGET_EXCEEDED") => Outcome::Served,
             // Earlier histories have left their approvals open.
             (_, "APPROVAL_REQUIRED" | "APPROVAL_LIMIT" | "APPROVAL_UNAVAILABLE") => Outcome::NeedsApproval,
             (403, _) => Outcome::Refused,

@@ -1,6 +1,6 @@
 //! What an administrator has written, and what it promises. It bounds decisions, and doesn't predict them.
 
-use super::Name;
+use super::{Name, voice::Naming};
 
 pub const TEAMS: [Name; 2] = ["blue", "red"];
 pub const ALIASES: [Name; 2] = ["fast", "smart"];
@@ -32,6 +32,8 @@ pub const TASKS: [(Name, Name, Scope); 6] = [
 #[derive(Debug)]
 pub struct World {
     pub service: Name,
+    /// Models are OpenAI's and hold conversations. Otherwise they are Anthropic's, with chats and batches.
+    pub has_voice: bool,
     /// The key that the facts are about.
     pub key: Name,
     pub may_administer: bool,
@@ -80,6 +82,7 @@ pub enum Holder {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum When {
     Always,
+    /// At an agent, it sends a message.
     Posting,
     /// The name may lead to a provider's `small`.
     SmallModel,
@@ -110,16 +113,19 @@ pub enum Request {
     Post(Name),
     Chat(Name),
     Batch(Name),
+    /// A method of A2A.
+    Agent(Name),
+    Voice(Name, Naming),
 }
 
 impl Request {
     /// The name of a model.
     pub fn asked(self) -> Option<Name> {
-        if let Self::Chat(name) | Self::Batch(name) = self { Some(name) } else { None }
+        if let Self::Chat(name) | Self::Batch(name) | Self::Voice(name, _) = self { Some(name) } else { None }
     }
 
     pub fn writes(self) -> bool {
-        matches!(self, Self::Post(_) | Self::Batch(_))
+        matches!(self, Self::Post(_) | Self::Batch(_) | Self::Agent("SendMessage"))
     }
 
     fn is_on_route(self) -> bool {
@@ -156,7 +162,8 @@ impl World {
     /// One in which everybody is admitted.
     pub fn open(service: Name) -> Self {
         let targets = [vec![MODELS[0]], vec![MODELS[1]]];
-        Self { service, key: "own", may_administer: false, targets, facts: vec![Fact::WideRule(Holder::Service, 0)] }
+        let facts = vec![Fact::WideRule(Holder::Service, 0)];
+        Self { service, has_voice: false, key: "own", may_administer: false, targets, facts }
     }
 
     pub fn has(&self, fact: Fact) -> bool {
@@ -165,6 +172,10 @@ impl World {
 
     pub fn has_models(&self) -> bool {
         self.service == "ai"
+    }
+
+    pub fn is_agent(&self) -> bool {
+        self.service == "agent"
     }
 
     pub fn is_of_team(&self) -> bool {
@@ -247,7 +258,7 @@ impl World {
         let may_be_small = |name| self.behind(name).iter().any(|model| model.ends_with("small"));
         match when {
             When::Always | When::Missing | When::Failing => true,
-            When::Posting => matches!(request, Request::Post(_)),
+            When::Posting => matches!(request, Request::Post(_) | Request::Agent("SendMessage")),
             When::SmallModel => request.asked().is_some_and(may_be_small),
             When::Marked => is_marked,
         }

@@ -1,0 +1,42 @@
+//! The JSON-RPC messages and cards of A2A, in versions 1.0 and 0.3, without I/O.
+//!
+//! Callers never use an agent's own IDs of tasks and contexts. [`Request::open`] and [`response::seal`] find each place of such an
+//! ID, exchange it through [`Ids`], and leave all other bytes as they are.
+
+pub mod card;
+pub mod context;
+mod fault;
+mod method;
+mod request;
+pub mod response;
+
+pub use self::{
+    fault::Fault,
+    method::{Method, Version},
+    request::{Request, repeatable},
+};
+
+/// For the ID of a task or context, as a caller knows it.
+const ID_BYTES_MAX: usize = 1024;
+
+/// What an ID names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdKind {
+    /// A task. Only the agent chooses its ID.
+    Task,
+    /// A conversation of several tasks. A caller may invent its ID.
+    Context,
+}
+
+/// Converts between the IDs that a caller is shown and the agent's raw ones. Neither method gets an empty ID.
+pub trait Ids {
+    /// The agent's ID, or `None` if the caller may not use it. A request asks for its task, then its context, then its references.
+    fn open(&mut self, kind: IdKind, shown: &str) -> Option<&str>;
+
+    /// The caller's ID.
+    fn seal(&mut self, kind: IdKind, raw: &str) -> &str;
+}
+
+fn write_string(out: &mut Vec<u8>, text: &str) {
+    serde_json::to_writer(out, text).expect("a vector takes any text");
+}

@@ -1,0 +1,125 @@
+//! Translates between an agent's IDs and those that one caller sees (`docs/src/adr/0029-owned-ids.md`).
+//!
+//! What the agent has named is sealed for the User. A context that the caller has named gets a prefix at the agent instead.
+
+use std::{cell::OnceCell, sync::Arc};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use octelium_a2a::{IdKind, Ids, Request, context};
+use octelium_tokens::owned::{Home, OwnerKeys, Stamp};
+
+use crate::{
+    RouteContext,
+    exchange::Exchange,
+    identity::owner_keys,
+    respond::{Code, Rejection},
+};
+
+/// So many IDs are remembered. A response repeats its task and context in every message and event.
+const PAIRS_MAX: usize = 8;
+
+struct Pair {
+    kind: IdKind,
+    raw: String,
+    shown: String,
+}
+
+/// The IDs of one call. All callers of an anonymous Service are one owner.
+pub(super) struct OwnedIds {
+    keys: Arc<OwnerKeys>,
+    task_binding: String,
+    context_binding: String,
+    lineage: Vec<String>,
+    /// It has no marks, or a task's ID would change as its caller gains one.
+    caller: Stamp,
+    /// That of the request's own task or context. The response is sealed with it, so that every reader sees the same IDs.
+    subject: Option<Stamp>,
+    /// Whether the next ID to open is that one, and not a reference.
+    expects_subject: bool,
+    tag: OnceCell<[u8; 9]>,
+    pairs: Vec<Pair>,
+}
+
+impl OwnedIds {
+    pub async fn of(cx: RouteContext<'_>, exchange: &Exchange, request: &Request) -> Result<Self, Rejection> {
+        let missing = || Rejection::new(Code::ControlUnavailable, "the cluster has no key for owned IDs yet");
+        let keys = owner_keys::get(cx.proxy).await?.ok_or_else(missing)?;
+
+        let user = exchange.session().map_or("", |session| &session.user.reference.uid);
+        // With the Service's name and not its uid, so that IDs outlast a Service that is deleted and applied again.
+        let binding = |kind: &str| [user, " ", &cx.route.reference.name, " a2a ", kind].concat();
+        let lineage = exchange.session().map(|session| session.lineage()).unwrap_or_default();
+        Ok(Self {
+            keys,
+            task_binding: binding("task"),
+            context_binding: binding("context"),
+            caller: Stamp::new(&lineage, 0),
+            lineage,
+            subject: None,
+            expects_subject: request.shown(IdKind::Task).is_some() || request.shown(IdKind::Context).is_some(),
+            tag: OnceCell::new(),
+            pairs: Vec::new(),
+        })
+    }
+
+    fn binding(&self, kind: IdKind) -> &str {
+        match kind {
+            IdKind::Task => &self.task_binding,
+            IdKind::Context => &self.context_binding,
+        }
+    }
+
+    /// Stands for the caller in the contexts that it names. Without the lineage, a narrow task could name its User's. It needs no
+    /// key, since no caller's text reaches the agent without that caller's own tag.
+    fn tag(&self) -> &[u8; 9] {
+        self.tag.get_or_init(|| {
+            let hash = digest(&SHA256, format!("{} {}", self.context_binding, self.lineage.join(" ")).as_bytes());
+            std::array::from_fn(|index| hash.as_ref()[index])
+        })
+    }
+
+    /// The first pairs stay, as they are the request's own.
+    fn remember(&mut self, pair: Pair) -> &Pair {
+        self.pairs.truncate(PAIRS_MAX - 1);
+        self.pairs.push(pair);
+        &self.pairs[self.pairs.len() - 1]
+    }
+}
+
+impl Ids for OwnedIds {
+    fn open(&mut self, kind: IdKind, shown: &str) -> Option<&str> {
+        let is_subject = std::mem::take(&mut self.expects_subject);
+        let opened = self.keys.open(self.binding(kind), shown).filter(|opened| self.caller.reaches(&opened.stamp));
+
+        // A narrower owner of the task would find this ID in its history, sealed for itself.
+        let stamp = opened.as_ref().map_or(&self.caller, |opened| &opened.stamp);
+        if self.subject.as_ref().is_some_and(|subject| !subject.reaches(stamp)) {
+            return None;
+        }
+
+        let raw = match (opened, kind) {
+            (Some(opened), _) => {
+                if is_subject {
+                    self.subject = Some(opened.stamp);
+                }
+                opened.raw
+            }
+            // Another's sealed context too: nothing tells it from a name that the caller has made up.
+            (None, IdKind::Context) => context::prefixed(self.tag(), shown),
+            (None, IdKind::Task) => return None,
+        };
+        Some(&self.remember(Pair { kind, raw, shown: shown.to_owned() }).raw)
+    }
+
+    fn seal(&mut self, kind: IdKind, raw: &str) -> &str {
+        if let Some(index) = self.pairs.iter().position(|pair| pair.kind == kind && pair.raw == raw) {
+            return &self.pairs[index].shown;
+        }
+
+        let may_be_invented = kind == IdKind::Context && context::may_be_prefixed(raw);
+        let invented = may_be_invented.then(|| context::invented(self.tag(), raw)).flatten();
+        let stamp = self.subject.as_ref().unwrap_or(&self.caller);
+        let shown = invented.unwrap_or_else(|| self.keys.seal(self.binding(kind), stamp, Home::default(), raw, false));
+        &self.remember(Pair { kind, raw: raw.to_owned(), shown }).shown
+    }
+}

@@ -1,0 +1,83 @@
+//! Seals the IDs in an agent's events as they stream. The caller gets only whole events, so an error can always follow.
+
+use std::{
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use octelium_a2a::response::Events;
+use octelium_http::{Body, BodyError, Response, Source};
+use octelium_plugins::Reservation;
+
+use super::{
+    Call, MESSAGE_BYTES_MAX,
+    ids::OwnedIds,
+    response::{check_encoding, set_body},
+};
+use crate::{
+    exchange::Exchange,
+    inbound::body,
+    respond::{Code, Rejection},
+};
+
+pub(super) fn seal(
+    call: Rc<Call>,
+    exchange: &Exchange,
+    ids: OwnedIds,
+    response: &mut Response,
+) -> Result<(), Rejection> {
+    check_encoding(&response.headers)?;
+    let sealed = SealedEvents {
+        call,
+        ids,
+        body: std::mem::take(&mut response.body),
+        events: Events::default(),
+        reservation: body::reserve(&exchange.request),
+    };
+    set_body(response, Body::from_source(sealed));
+    Ok(())
+}
+
+struct SealedEvents {
+    call: Rc<Call>,
+    ids: OwnedIds,
+    body: Body,
+    events: Events,
+    /// For an unfinished event, and those that the caller is reading.
+    reservation: Box<dyn Reservation>,
+}
+
+impl SealedEvents {
+    fn push(&mut self, piece: &[u8], out: &mut Vec<u8>) -> Result<(), BodyError> {
+        let pushed = self.events.push(piece, &mut self.ids, &mut self.call.summary.borrow_mut(), out);
+        pushed.map_err(|_| BodyError::Framing("an event of the agent is no A2A response"))?;
+
+        if self.events.held_bytes() > MESSAGE_BYTES_MAX {
+            return Err(BodyError::Framing("an event of the agent is too large"));
+        }
+        let has_room = self.reservation.resize(self.events.held_bytes() + out.len());
+        if has_room { Ok(()) } else { Err(BodyError::Interrupted(Code::Overloaded)) }
+    }
+}
+
+impl Source for SealedEvents {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
+        // The last events have been taken.
+        self.reservation.resize(self.events.held_bytes());
+        let Some(piece) = ready!(self.body.poll_next(cx)).transpose()? else {
+            return Poll::Ready((self.events.held_bytes() > 0).then_some(Err(BodyError::Closed)));
+        };
+
+        let mut out = Vec::new();
+        if let Err(error) = self.push(&piece, &mut out) {
+            // The events before it may tell the caller its task.
+            self.body = Body::failed(error);
+        }
+        Poll::Ready(Some(Ok(out.into())))
+    }
+
+    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
+        self.body.poll_progress(cx)
+    }
+}

@@ -1,0 +1,4 @@
+//! Voice conversations from outside programs.
+
+mod chromium;
+mod sandbox;
