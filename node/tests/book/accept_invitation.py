@@ -1,4 +1,4 @@
-"""Registers a passkey through an invitation, and prints the console's first page. Argument: LINK."""
+"""Registers a passkey through an invitation, and prints a page, by default the console's first. Arguments: LINK [PATH]."""
 
 import base64
 import hashlib
@@ -45,4 +45,4 @@ def register(page: str) -> str:
 
 offer = submit(visit("/invite"), "/invite", token=TOKEN)
 submit(offer, "/invite/accept", response=register(offer), label="laptop")
-print(visit("/console"))
+print(visit(sys.argv[2] if len(sys.argv) > 2 else "/console"))

@@ -1,0 +1,2 @@
+start_ai_quickstart
+echo dummy >openai.key
