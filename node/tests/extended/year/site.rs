@@ -96,8 +96,7 @@ impl Site {
     }
 
     async fn follow_manual(&mut self) {
-        self.run(&recipe("notifications.md", "create secret slack")).await;
-        self.apply(&recipe("notifications.md", "fromSecret: slack")).await;
+        self.run(&recipe("notifications.md", "create notifier ops")).await;
 
         let tls = format!("  tls: {}\n  userRules:", json!({ "trustedCAs": [AUTHORITY.pem] }));
         let orders = recipe("jwt.md", "kind: IdentityProvider");
