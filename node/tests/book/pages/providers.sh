@@ -1,1 +1,2 @@
 start_ai_quickstart
+echo dummy >groq.key
