@@ -20,7 +20,3 @@ export OCTELIUM_NODE_LISTEN=https://127.0.0.1:443 OCTELIUM_NODE_CLUSTER_LISTEN=1
 
 # after: start --config a.yaml
 unset OCTELIUM_NODE_LISTEN OCTELIUM_NODE_CLUSTER_LISTEN
-
-# before: octelium-node recover
-stop b.yaml
-stop a.yaml

@@ -25,7 +25,7 @@ END
 # after: --compromised
 octeliumctl get user root
 
-# before: ## A node can't find a majority
+# before: ## A lost quorum
 for settings in b.yaml c.yaml; do
     background node_is_ready "octelium-node start --config $settings --join $(octelium-node token create --config node.yaml)"
 done
@@ -33,12 +33,12 @@ wait_until three_vote
 stop b.yaml KILL
 stop c.yaml KILL
 
+# before: octelium-node recover
+stop node.yaml
+
 # before: ## The sealing key is missing
 stop node.yaml KILL
 mkdir backup
 mv /var/lib/octelium/sealing.key backup
 
 # fails: octelium-node start
-
-# before: octelium-node start
-background true 'octelium-node start --config b.yaml'
