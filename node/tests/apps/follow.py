@@ -90,9 +90,9 @@ def set_up_login(alice: Browser) -> None:
         client = administer("POST", "/corp/clients", json.loads(block(LOGIN, "clientId"))).headers["Location"].rsplit("/", 1)[1]
         secret = administer("GET", f"/corp/clients/{client}/client-secret").json()["value"]
         run(block(LOGIN, "create secret"), typed=f"{secret}\n")
-    with step("apply the provider"):
-        Path("company.yaml").write_text(block(LOGIN, "displayName: Keycloak"))
-        run(block(LOGIN, "apply company.yaml"))
+    with step("describe the provider"):
+        run(block(LOGIN, "create identityprovider company"))
+        run(block(LOGIN, "logOutAtProvider"))
     check, trial = block(LOGIN, "check identityprovider").splitlines()
     with step("check it"):
         printed = run(check)
@@ -107,11 +107,10 @@ def set_up_login(alice: Browser) -> None:
         assert "alice" not in run("octeliumctl get user")
         run(block(LOGIN, "create user alice"))
     with step("publish the application"):
-        Path("app.yaml").write_text(block(APPLICATIONS, "# app.yaml"))
         Path("identity.py").write_text(block(APPLICATIONS, "# identity.py"))
-        run(block(APPLICATIONS, "apply app.yaml"))
+        run(block(APPLICATIONS, "create service app"))
     with step("log in to the portal"):
-        assert "Our application" in alice.open(PORTAL).text
+        assert "app.example.com" in alice.open(PORTAL).text
     with step("log in the command line"):
         login, mine = block(LOGIN, "--mine").splitlines()
         assert "Logged in to example.com as alice" in run_with_browser(login, alice)

@@ -85,9 +85,7 @@ def off_board(mcp_python: str) -> None:
             assert count("REFRESH_TOKEN") + count("REFRESH_TOKEN_ERROR") == 0
 
         streams = open_streams(mcp_python)
-        with open("company.yaml", "a") as provider:
-            provider.write("  recheckInterval: 2s\n")
-        run("octeliumctl apply company.yaml")
+        run("octeliumctl set identityprovider company spec.recheckInterval=2s")
         with step("three new ones survive ten rechecks with rotating refresh tokens"):
             wait_until("ten rechecks", lambda: count("REFRESH_TOKEN") >= 10 or count("REFRESH_TOKEN_ERROR") > 0)
             assert all(stream.is_alive() for stream in streams) and count("REFRESH_TOKEN_ERROR") == 0

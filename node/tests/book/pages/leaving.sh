@@ -11,3 +11,9 @@ TOKEN=$(octeliumctl create credential lea --user lea -o json | jq -r .authentica
 )
 echo not-a-real-secret | octeliumctl create secret company-sso --file -
 octeliumctl create group staff
+octeliumctl create identityprovider company --issuer https://acme.okta.com --admit all --client-id gateway --secret company-sso --group staff=Employees
+
+# after: set identityprovider company
+curl -fsS --cacert ca.pem https://example.com/scim/company/v2/Users -H "Authorization: Bearer $(cat scim.token)" \
+    --json '{"userName": "ann@example.com", "active": true}'
+[[ $(octeliumctl get user) == *ann-* ]]
