@@ -69,6 +69,9 @@ const FILES: [(&str, &str); 4] = [
     ("docs/quickstart/5-shop.yaml", include_str!("../../docs/quickstart/5-shop.yaml")),
 ];
 
+/// Scripts wait for this line.
+const LAST_LINE: &str = "Ctrl-C stops the node. The next start keeps your changes.";
+
 /// Like `println!`, but a closed pipe doesn't stop the node.
 macro_rules! say {
     ($($text:tt)*) => {
@@ -142,10 +145,10 @@ async fn start_and_explain(mut options: Options) -> Result<Vec<Node>> {
         Some(apply_files(node).await? + Box::pin(login::create(node, &home)).await.context("setting up the log-in")?)
     };
     let client = client(node, &home).await?;
-    let login = Box::pin(console::explain(node, &config.data_dir)).await + &login::explain(node, &home, port);
+    let login = login::explain(node, &home, port) + &Box::pin(console::explain(node, &config.data_dir)).await;
     if options.ai {
         let screen = Box::pin(ai::start(node, &config, &home, options.ai_url.as_deref())).await?;
-        explain_ai(&config, &home, port, &screen, &login, made.is_some());
+        explain_ai(&config, &home, &screen, &login, made.is_some());
     } else {
         explain(&config, &home, port, client.as_ref(), &login, made);
     }
@@ -244,7 +247,6 @@ fn explain_nodes(nodes: &[Node]) {
     say!(
         r"
 The cluster has {} nodes, on {}. Each serves all of this.
-
   octeliumctl get nodes
   octeliumctl --address {} get service",
         nodes.len(),
@@ -408,71 +410,43 @@ fn explain(config: &Config, home: &Path, port: u16, client: Option<&Client>, log
     };
     let service = format!("https://demo.{DOMAIN}:{port}");
     let ca = config.data_dir.join("ca.pem");
-    let (ca, log) = (ca.display(), &config.access_log);
+    let ca = ca.display();
     say!(
         r#"{made}
 The gateway listens on 127.0.0.1:{port}. Access log: {log}
 
 Paste in another terminal, in this directory:
-
-  # this directory has the domain, the CA and the credential for octeliumctl
   export OCTELIUM_HOME={home}{program}
-  octeliumctl get service{apply}
-
-  # without a credential: 401
+  # 401 without a credential, and 200 as the administrator
   curl -i --cacert {ca} {service}/
-
-  # as the administrator: 200
-  curl -i --cacert {ca} -H "Authorization: Bearer $(octeliumctl token)" {service}/hello
-"#,
+  curl -i --cacert {ca} -H "Authorization: Bearer $(octeliumctl token)" {service}/hello"#,
+        log = config.access_log,
         home = home.display(),
         program = program(),
-        // The files are in the repository.
-        apply =
-            if Path::new("docs/quickstart").is_dir() { "\n  octeliumctl apply docs/quickstart --dry-run" } else { "" },
     );
     match client {
         Some(Client { client_id: id, client_secret: secret }) => say!(
             r#"  # get a token as a program would, with OAuth2 client credentials
   TOKEN=$(curl -s --cacert {ca} https://{DOMAIN}:{port}/oauth2/token -d grant_type=client_credentials \
     -d client_id={id} -d client_secret={secret} | sed 's/.*"access_token":"\([^"]*\)".*/\1/')
-
-  # with that token: 200; the upstream receives its own credential instead
-  curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" {service}/hello
-
-  # a policy denies DELETE: 403; `why` tells the reason, also for its decision ID
+  # a policy denies DELETE with 403, and `why` shows the rule
   curl -i --cacert {ca} -H "Authorization: Bearer $TOKEN" -X DELETE {service}/hello
-  octeliumctl why --as build-bot DELETE demo/hello
-"#
+  octeliumctl why --as build-bot DELETE demo/hello"#
         ),
-        None => {
-            say!("  # the OAuth2 Credential {CREDENTIAL} is gone, and with it the client that got tokens here\n")
-        }
+        None => say!("  # the OAuth2 Credential {CREDENTIAL} is gone, and with it the client that got tokens here"),
     }
-    say!(
-        r"  # traffic by Service and User
-  octeliumctl top --once
-
-  # send logs, metrics and traces to an OpenTelemetry collector on localhost:4318
-  octeliumctl set clusterconfig spec.telemetry.metrics.byUser=true spec.telemetry.receivers+='{{name: local, endpoint: http://localhost:4318}}'
-
-{login}Ctrl-C stops the node. The next start keeps your changes."
-    );
+    say!("\n{login}{LAST_LINE}");
 }
 
-fn explain_ai(config: &Config, home: &Path, port: u16, screen: &ai::Screen, login: &str, is_new: bool) {
+fn explain_ai(config: &Config, home: &Path, screen: &ai::Screen, login: &str, is_new: bool) {
     let ai::Screen { summary, commands } = screen;
     say!(
-        r#"{made} {data}.
+        "{made} {data}.
 {summary}
 Paste in another terminal, in this directory:
-
   export OCTELIUM_HOME={home}{program}
 {commands}
-  # the same node publishes an ordinary API
-  curl --cacert {data}/ca.pem -H "Authorization: Bearer $(octeliumctl token)" https://demo.{DOMAIN}:{port}/hello
-
-{login}Ctrl-C stops the node. The next start keeps your changes."#,
+{login}{LAST_LINE}",
         made = if is_new { "Created a cluster in" } else { "Started with the existing data in" },
         data = config.data_dir.display(),
         home = home.display(),

@@ -167,7 +167,7 @@ pub(crate) async fn start(node: &Node, config: &Config, home: &Path, url: Option
     let models = applies.then(|| screen::models(&accounts, memory.local.as_ref()));
     let tools_url = stored(node, Kind::Service, TOOLS).map(|_| format!("{tools_base}/mcp"));
     let has_first_budget = memory.is_untouched(node, Kind::Budget, "daily-budget");
-    Ok(Screen::new(&screen::Facts { has_first_budget, base, tools_url, manifest_file, notes, models, call, key }))
+    Ok(Screen::new(&screen::Facts { has_first_budget, base, tools_url, notes, models, call, key }))
 }
 
 /// Lets whoever opens the invitation use the playground.

@@ -17,10 +17,10 @@ const SESSION_LIFE: Duration = Duration::from_secs(4 * 60 * 60);
 pub(crate) async fn explain(node: &Node, data_dir: &Path) -> String {
     match link(node, data_dir).await {
         Some(link) => format!(
-            "  # see it all in the console; this link works once, for 30 minutes, and `octeliumctl console` prints another\n  \
-             #    {link}\n\n"
+            "  # open the console; this link works once, for 30 minutes, and `octeliumctl console` prints another\n  \
+             #   {link}\n"
         ),
-        None => "  # see it all in the console: `octeliumctl console` prints a link\n\n".to_owned(),
+        None => "  # `octeliumctl console` prints a link to the console\n".to_owned(),
     }
 }
 

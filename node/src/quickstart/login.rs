@@ -77,25 +77,18 @@ pub fn explain(node: &Node, home: &Path, port: u16) -> String {
     let is_on = node.control.logins().has_passkey_login() && stored(node, Kind::User, USER).is_some();
     let Some(saved) = fs::read_to_string(home.join(INVITATION)).ok().filter(|_| is_on) else { return String::new() };
     let invitation = match saved.split_once(' ').filter(|(id, _)| token_id(node).as_deref() == Some(*id)) {
-        Some((_, token)) => {
-            format!(
-                "open this invitation, and create a passkey for the User {USER}:\n  #    https://{DOMAIN}:{port}/invite#{token}"
-            )
-        }
-        None => format!("if you have no passkey yet, open the link that `octeliumctl invite {USER}` prints"),
+        Some((_, token)) => format!("https://{DOMAIN}:{port}/invite#{token}"),
+        None => format!("the link that `octeliumctl invite {USER}` prints"),
     };
-    let next = match stored(node, Kind::Service, &format!("{PAGE}.default")) {
-        Some(_) => format!("the protected page https://{PAGE}.{DOMAIN}:{port}"),
-        None => format!("the portal at https://{DOMAIN}:{port}"),
+    let page = match stored(node, Kind::Service, &format!("{PAGE}.default")) {
+        Some(_) => format!("https://{PAGE}.{DOMAIN}:{port}"),
+        None => format!("https://{DOMAIN}:{port}"),
     };
     format!(
-        r#"  # to log in with a browser:
-  # 1. import this CA in its certificate settings; it can vouch only for names below localhost
-  #    {ca}{command}
-  # 2. {invitation}
-  # 3. open {next}
-
-"#,
+        "  # have your browser trust {ca}, which is valid only under localhost{command}
+  # to log in to {page} as {USER}, create a passkey at
+  #   {invitation}
+",
         ca = node.ca_file.display(),
         command = import_command(&node.ca_file).unwrap_or_default(),
     )
@@ -106,5 +99,5 @@ fn import_command(ca: &Path) -> Option<String> {
     let home = std::env::home_dir()?;
     let database = [".pki/nssdb", ".local/share/pki/nssdb"].into_iter().find(|path| home.join(path).is_dir())?;
     let arguments = format!("-d \"sql:$HOME/{database}\" -A -t C,, -n {DOMAIN} -i '{}'", ca.display());
-    Some(format!("\n  #    for Chrome, this does it: certutil {arguments}"))
+    Some(format!("\n  #   for Chrome: certutil {arguments}"))
 }

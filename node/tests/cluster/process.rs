@@ -203,6 +203,7 @@ async fn the_quickstart_works_as_it_says_and_starts_again() {
             "Started with the existing data; no resource was changed."
         };
         assert!(text.starts_with(expected), "{text}");
+        assert!(text.lines().count() <= 24, "more than one screen:\n{text}");
 
         let address = ([127, 0, 0, 1], port).into();
         let ca = data.join("ca.pem");

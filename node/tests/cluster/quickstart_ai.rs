@@ -152,7 +152,7 @@ async fn providers_are_found_with_their_urls_and_kept() {
     ] {
         assert!(manifest(&data).contains(entry), "{entry}:\n{}", manifest(&data));
     }
-    let exports = fs::read_to_string(data.join("client/ai.env")).unwrap();
+    let exports = &second.exports;
     for name in ["OPENAI_API_BASE", "ANTHROPIC_API_URL", "ANTHROPIC_API_BASE", "GEMINI_API_BASE"] {
         assert!(exports.contains(&format!(" {name}=http://{}", second.address)), "{name}");
     }
@@ -226,8 +226,8 @@ async fn keys_are_taken_from_the_environment_and_never_shown() {
     ];
     let second = Gateway::start(&data, &environment, &[]).await;
     second.says("Didn't take OPENAI_API_KEY: it holds a key of a gateway");
-    second.says("export GOOGLE_GEMINI_BASE_URL=");
-    second.says("< You said");
+    assert!(second.exports.contains("export GOOGLE_GEMINI_BASE_URL="));
+    second.says("You said");
     assert_eq!((second.key(), version(&second).await), (key, before));
     assert!(["gpt-*", "claude-*", "gemini-*"].iter().all(|name| manifest(&data).contains(name)));
     second.quickstart.stop().await;

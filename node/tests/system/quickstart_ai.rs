@@ -23,30 +23,27 @@ async fn without_a_key_the_printed_lines_work_as_pasted() {
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
     let gateway = Gateway::start(&directory.path().join("data"), &[], &[]).await;
     gateway.says("Took no key from the environment");
-    gateway.says("< You said: Hello, gateway\n  2 tokens in, 4 out, $0.000021\n");
-    let (_, commands) = gateway.quickstart.text.split_once("in this directory:").unwrap();
+    gateway.says(r#"returned "You said: Hello, gateway" and cost $0.000021."#);
+    let text = &gateway.quickstart.text;
+    assert!(text.lines().filter(|line| !line.contains("certutil")).count() <= 24, "more than one screen:\n{text}");
+    assert_eq!(text.matches(&gateway.key()).count(), 1, "{text}");
+
+    let (_, commands) = text.split_once("in this directory:").unwrap();
     let (commands, _) = commands.split_once("Ctrl-C").unwrap();
-    let hides_data = "test -s data/root.token\nocteliumctl run --sandbox -- test ! -e data/root.token";
-    let commands = format!("{commands}\n{hides_data}");
+    let sees_data = "octeliumctl run --name open -- test -s data/root.token";
+    let hides_data = "octeliumctl run --sandbox -- test ! -e data/root.token";
+    let commands = format!("{commands}\n{sees_data}\n{hides_data}");
     let mut shell = tokio::process::Command::new("bash");
     shell.args(["-ec", &commands]).env_clear().env("HOME", home.path()).current_dir(directory.path());
     shell.env("PATH", format!("{}:/usr/bin:/bin", octeliumctl.parent().unwrap().display()));
     let output = soon("the pasted lines", shell.output()).await.unwrap();
     let out = String::from_utf8_lossy(&output.stdout).to_lowercase();
     assert!(output.status.success(), "{out}{}", String::from_utf8_lossy(&output.stderr));
-    for expected in [
-        "x-octelium-cost: 0.000021",
-        "you said: hello, gateway",
-        "you said: hello, sandbox",
-        "budget daily-budget would be updated",
-        "demo_add",
-        "hello from the demo upstream",
-    ] {
+    for expected in ["x-octelium-cost: 0.000021", "you said: hello, gateway", "you said: hello, sandbox"] {
         assert!(out.contains(expected), "{expected}: {out}");
     }
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(errors.contains("hello: 1 model call, 0 tool calls, $0.000021 of $0.50\n"), "{errors}");
-    assert!(errors.contains("confined: 1 model call"), "{errors}");
+    assert!(errors.contains("confined: 1 model call, 0 tool calls, $0.000021 of $0.50\n"), "{errors}");
     assert!(errors.contains("root.token; --sandbox prevents that"), "{errors}");
     let anonymous = post("localhost", "/v1/chat/completions", chat("demo").to_string());
     assert_eq!(Connection::plain(gateway.address).await.call(&anonymous).await.status, 401);
