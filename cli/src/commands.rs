@@ -204,7 +204,7 @@ enum Command {
     Whoami(whoami::Arguments),
     /// Print an access token for other programs, such as curl. With any of these options, it is a new task's
     Token(task::Limits),
-    /// Run an agent or another program as a task: with a part of your rights, and a budget of its own
+    /// Run an agent or another program as a task: with some of your rights, and a budget of its own
     Run(run::Arguments),
     /// Revoke, lock or unlock a Session
     #[command(hide = true)]

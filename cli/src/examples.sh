@@ -28,8 +28,9 @@ octeliumctl create service cart --upstream http://localhost:8000 --upstream http
 octeliumctl create service code --egress github --secret-file token.txt --allow-everyone
 octeliumctl create service packages --egress npm,pip,cargo,go --allow-everyone
 octeliumctl create route /admin --service site --allow-group ops
-# MCP servers
+# An A2A agent
 octeliumctl create service travel --a2a --upstream http://localhost:9999 --allow-group developers
+# MCP servers
 octeliumctl create service agents --mcp-server files=http://localhost:9000/mcp --allow-group developers
 octeliumctl create server github --service agents --url http://localhost:9001/mcp --secret-file token.txt
 octeliumctl create provider openai --secret-file openai.key

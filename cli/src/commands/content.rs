@@ -57,7 +57,7 @@ pub(crate) async fn delete(cluster: &mut Cluster, Delete { user, out }: &Delete)
     })?;
     for node in &done.pending_nodes {
         output::warning(&format!(
-            "node {node} is pending, and erases its part as soon as it can; run this again to check"
+            "node {node} is pending, and erases what it holds as soon as it can; run this again to check"
         ));
     }
     Ok(())

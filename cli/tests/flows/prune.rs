@@ -27,7 +27,7 @@ fn at_a_node_that_knows_no_writers_every_removed_field_is_named() {
         server.run(&["apply", directory.as_str()])
     });
     assert_eq!((first.code, first.err.as_str(), second.code), (0, "", 0), "{}", second.err);
-    assert!(second.err.contains("Group one: removed spec.attrs.a, whose writer is not recorded"), "{}", second.err);
+    assert!(second.err.contains("Group one: removed spec.attrs.a, written by an unknown author"), "{}", second.err);
 }
 
 #[test]

@@ -83,7 +83,7 @@ pub fn warn(response: &ApplyResponse, is_dry_run: bool) -> usize {
 }
 
 fn writer(removal: &Removal) -> String {
-    let Some(time) = &removal.written_at else { return "whose writer is not recorded".to_owned() };
+    let Some(time) = &removal.written_at else { return "written by an unknown author".to_owned() };
     let means = format!("{} {}", removal.means, removal.file);
     match (removal.author.as_str(), means.trim()) {
         (only, "") | ("", only) => format!("written by {only} ({time})"),

@@ -74,7 +74,7 @@ pub struct Review {
     /// Only those who can call this model, under any of its names
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     model: Option<String>,
-    /// Only this team's Services, shares and roles
+    /// Only this team's Services and roles, and the Services that are shared with it
     #[arg(long, value_name = "NAME")]
     team: Option<String>,
     /// Only rights that are known to be unused for this long, such as 90d, or since this date or time

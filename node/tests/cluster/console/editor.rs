@@ -309,7 +309,7 @@ async fn only_rollbacks_that_work_are_offered() {
     api.apply(&[resource("User", "one", json!({ "type": "WORKLOAD", "isDisabled": true }))]).await;
     assert_eq!(offers(&visit(&olga, "/changes").await), 1);
     let older = visit(&olga, &format!("/changes?id={both}")).await;
-    assert_page(&older, 200, &["<code>one</code> was changed since", "a part of it"]);
+    assert_page(&older, 200, &["<code>one</code> was changed since", "only some changes"]);
     assert_eq!(offers(&older), 1);
     assert_page(&olga.click(&older, "User two created").await, 200, &["will do: User two deleted"]);
     let asked = olga.click(&visit(&olga, "/changes?kind=User&name=two").await, "Roll back").await;

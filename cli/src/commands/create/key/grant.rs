@@ -55,7 +55,7 @@ pub(crate) async fn services(cluster: &mut Cluster, arguments: &Arguments) -> an
     };
     if let Some(model) = models.iter().find(|model| all.iter().all(|it| it.entry(model).is_none())) {
         let place = match (arguments.list("service"), arguments.team()) {
-            ([], Some(team)) => format!(" among the Services and shares of team `{team}`"),
+            ([], Some(team)) => format!(" among the Services that team `{team}` may use"),
             ([], None) => String::new(),
             (services, _) => format!(" for this key at Service `{}`", services.join("` or `")),
         };

@@ -45,13 +45,13 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     let is_bounded = spec.allow.is_some() && console.logins.edition().allow_bounds_policies();
     let lead = match part.is_empty() {
         true if is_bounded => format!(
-            "Only these may use `{short}`, except for parts that have their own list. Teams' shares and keys' grants apply too."
+            "Only these may use `{short}`, besides teams that it is shared with and keys that were created for it. A route, provider, model or server can have its own list."
         ),
         true => format!(
-            "These may use `{short}`, except for parts that have their own list. Policies and teams' shares apply too."
+            "These may use `{short}`, besides teams that it is shared with and those whom a Policy allows. A route, provider, model or server can have its own list."
         ),
         false => {
-            format!("With a list of its own, this part of `{short}` refuses all others, whatever else allows them.")
+            format!("If you list callers here, all others are refused, even if they may use the rest of `{short}`.")
         }
     };
     let (form, version) = Form::editing(console, "Who may use it", &lead, &stored);
@@ -67,7 +67,9 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         }
     } else {
         let current = parts(spec).into_iter().find(|(label, _)| *label == part).map(|(_, allow)| allow.clone());
-        let current = current.ok_or_else(|| Failure::new(Code::NotFound, format!("`{short}` has no such part")))?;
+        let current = current.ok_or_else(|| {
+            Failure::new(Code::NotFound, format!("`{short}` has no such route, provider, model or server"))
+        })?;
         let field = Field::select("callers", &part, [("", "Whoever may use the Service"), ("listed", "Only these")]);
         let is_listed = !form.add(field.value(if current.is_some() { "listed" } else { "" })).is_empty();
         let allow = add_lists(&mut form, &current.clone().unwrap_or_default()).await;

@@ -94,7 +94,7 @@ async fn create(console: &Console) -> Outcome {
     if is_whole != typed.is_empty() {
         form.refuse(
             "subject",
-            if is_whole { "leave this empty, or choose above whose name it is" } else { "fill this in" },
+            if is_whole { "leave this empty, or make another choice under “For”" } else { "fill this in" },
         );
     }
     let subject = match place.name(&typed) {

@@ -50,7 +50,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let name = place.name(&form.add(place.name_field("Name of the key", "nightly-report")));
 
     let hint = "A person or program that exists, whose access the key only narrows. By default, a new program with the key's name.";
-    let field = Field::text("user", "Whose key it is").value(&known).hint(hint).rare_if(known.is_empty());
+    let field = Field::text("user", "Person or program").value(&known).hint(hint).rare_if(known.is_empty());
     let mut field = field.picks(console, &[Source::Resources(Kind::User)]).await;
     field.choices.retain(|user| place.has(&user.value));
     let user = place.name(&form.add(field));

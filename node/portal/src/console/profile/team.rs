@@ -132,7 +132,9 @@ fn describe(action: &str) -> Result<(&'static str, &'static str), Failure> {
                    until you unlock it. Its running batches are cancelled.";
     match action {
         "lock" => Ok(("Lock", locking)),
-        "unlock" => Ok(("Unlock", "Its Services, keys, shares and roles work again.")),
+        "unlock" => {
+            Ok(("Unlock", "Its Services, keys and roles work again, and so does its access to shared Services."))
+        }
         _ => Err(Failure::new(Code::InvalidArgument, "there is no such action")),
     }
 }
