@@ -1,2 +1,1 @@
-# Nothing listens there, so no local model is found.
-export OLLAMA_HOST=127.0.0.1:9
+start_ai_quickstart
