@@ -126,40 +126,41 @@ async fn the_official_sdks_hold_every_recorded_conversation() {
 
 #[tokio::test]
 async fn the_official_sdks_are_told_why_a_conversation_ends() {
-    let mut site = Site::new(Gateway::three().await).await;
+    let site = Site::new(Gateway::three().await).await;
     let Some(mut sdks) = Sdks::start(&site).await else { return };
 
-    for (protocol, model, node) in [(Protocol::OpenAi, "voice", 1), (Protocol::Gemini, "live", 2)] {
-        for (cause, status, code) in [
-            ("budget", "1008", "BUDGET_EXCEEDED"),
-            ("lock", "1008", "ACCESS_WITHDRAWN"),
-            ("stop", "1001", "NODE_STOPPING"),
-        ] {
+    // The stop comes last, because a change could fail during the election that may follow it.
+    for (cause, status, code) in
+        [("budget", "1008", "BUDGET_EXCEEDED"), ("lock", "1008", "ACCESS_WITHDRAWN"), ("stop", "1001", "NODE_STOPPING")]
+    {
+        let output = if cause == "budget" { 100_000 } else { 10 };
+        let mut open = Vec::new();
+        for (protocol, model) in [(Protocol::OpenAi, "voice"), (Protocol::Gemini, "live")] {
             let user = format!("{model}-{cause}");
             let token = site.person(&user, 1).await;
             let agent = new_agent();
-            let arguments = json!([sdks::url(&site, node, "ai"), token, agent, model, {}]);
+            let arguments = json!([sdks::url(&site, 2, "ai"), token, agent, model, {}]);
             let mut provider = sdks.connect(&site, protocol, arguments).await;
 
-            let output = if cause == "budget" { 100_000 } else { 10 };
             for message in [protocol.beginning("one"), vec![protocol.end("one", output)]].concat() {
                 provider.send(&message).await;
                 assert_eq!(sdks.receive(protocol).await.get("raised"), None);
             }
-            match cause {
-                "lock" => site.lock(&user).await,
-                "stop" => site.gateway.nodes[node].process().send("TERM").await,
-                _ => {}
+            if cause == "lock" {
+                site.lock(&user).await;
             }
-
-            let error = sdks.error(protocol).await;
-            println!("{user}: {error}");
-            assert!(error.contains(status) && error.contains(code), "{user}: {error}");
-            provider.closed().await;
-            assert_eq!(site.charges(&agent).await, [Charge::Reported(protocol.cost(output))], "{user}");
+            open.push((protocol, provider, agent));
+        }
+        if cause == "stop" {
+            site.gateway.nodes[2].process().send("TERM").await;
         }
 
-        site.gateway.nodes[node].process.take().unwrap().ended().await;
-        site.gateway.nodes[node].restart().await;
+        for (protocol, mut provider, agent) in open {
+            let error = sdks.error(protocol).await;
+            println!("{protocol:?}: {error}");
+            assert!(error.contains(status) && error.contains(code), "{cause}");
+            provider.closed().await;
+            assert_eq!(site.charges(&agent).await, [Charge::Reported(protocol.cost(output))], "{cause}");
+        }
     }
 }
