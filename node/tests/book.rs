@@ -79,10 +79,19 @@ fn named_page() {
     }
 }
 
+/// The book, and the pages for developers beside it.
 fn all_pages() -> Vec<Page> {
-    let summary = Page::read("SUMMARY.md").unwrap().text;
-    let names = summary.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    names.map(|name| Page::read(name).unwrap()).collect()
+    let top = manual().join("docs/src");
+    let mut paths = vec![top.clone()];
+    let mut pages = Vec::new();
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push(Page::read(path.strip_prefix(&top).unwrap().to_str().unwrap()).unwrap());
+        }
+    }
+    pages
 }
 
 #[test]

@@ -483,14 +483,17 @@ fn has_anchor(text: &str, anchor: &str) -> bool {
 }
 
 #[test]
-fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
+fn every_page_is_listed_and_every_link_leads_somewhere() {
     let top = root().join("docs/src");
     let mut all = BTreeSet::new();
     pages(&top, &mut all);
-    let summary = read("docs/src/SUMMARY.md");
-    let listed: BTreeSet<PathBuf> = links(&summary).map(|(file, _)| PathBuf::from(file)).collect();
-    let expected: BTreeSet<PathBuf> = all.iter().filter(|page| **page != Path::new("SUMMARY.md")).cloned().collect();
-    assert_eq!(listed, expected);
+    let mut listed = BTreeSet::new();
+    for index in ["docs/src/SUMMARY.md", "CONTRIBUTING.md", "docs/src/adr/README.md"] {
+        let path = root().join(index);
+        listed.extend(links(&read(index)).map(|(file, _)| path.with_file_name(file)));
+    }
+    let unlisted: Vec<_> = all.iter().filter(|page| !listed.contains(&top.join(page))).collect();
+    assert!(unlisted.is_empty(), "no index lists {unlisted:?}");
     let at_the_root = ["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name));
     let of_examples =
         fs::read_dir(root().join("examples")).unwrap().map(|entry| entry.unwrap().path().join("README.md"));
