@@ -25,8 +25,8 @@ async fn without_a_key_the_printed_lines_work_as_pasted() {
     gateway.says("Took no key from the environment");
     gateway.says(r#"returned "You said: Hello, gateway" and cost $0.000021."#);
     let text = &gateway.quickstart.text;
-    assert!(text.lines().filter(|line| !line.contains("certutil")).count() <= 24, "more than one screen:\n{text}");
-    assert_eq!(text.matches(&gateway.key()).count(), 1, "{text}");
+    assert!(text.lines().filter(|line| !line.contains("certutil")).count() <= 25, "more than one screen:\n{text}");
+    assert_eq!(text.matches(&gateway.key()).count(), 2, "{text}");
 
     let (_, commands) = text.split_once("in this directory:").unwrap();
     let (commands, _) = commands.split_once("Ctrl-C").unwrap();

@@ -83,7 +83,9 @@ fn summary(facts: &Facts<'_>) -> String {
 
 fn commands(facts: &Facts<'_>) -> String {
     let mut lines = Vec::new();
-    if facts.key.is_some() {
+    if let Some(key) = facts.key {
+        // The file has this line too, but scripts take the key from the screen.
+        lines.extend(exports::lines(&facts.base, key).into_iter().take(1));
         lines.push(format!(r#"source "$OCTELIUM_HOME/{EXPORTS}""#));
     } else {
         lines.push(format!("# the key {AGENT} was replaced or deleted, so this makes another"));
