@@ -544,6 +544,9 @@ impl<'a, 'r> Reader<'a, 'r> {
             Endpoint::Completions => prompt.choices = prompt.choices.saturating_mul(prompt.items.max(1)),
             _ => {}
         }
+        if route.endpoint == Endpoint::ClientSecret && prompt.model.is_empty() {
+            return Err(Invalid::Member("session.model", "must name the conversation's model"));
+        }
         if !matches!(
             route.endpoint,
             Endpoint::Conversation | Endpoint::NewContainer | Endpoint::CacheLifetime | Endpoint::Realtime

@@ -26,7 +26,7 @@ use super::{
     },
     guards,
     stored::{conversation, resumed, routes::possible_guards},
-    voice::decide::unsupported,
+    voice::decide::{answered, unsupported},
 };
 use crate::{
     Now, RouteContext,
@@ -203,6 +203,7 @@ impl Origin<'_> {
             return Ok(());
         }
         match Box::pin(plugins::on_request(cx.of_route(), exchange, (&config.plugins, &[]), selected)).await? {
+            Some(response) if matches!(self, Self::Voice) => Err(answered(response.status)),
             Some(response) => {
                 Err(invalid(format!("a plugin answers this request itself, with status {}", response.status)))
             }

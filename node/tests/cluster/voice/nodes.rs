@@ -27,6 +27,7 @@ async fn conversations_obey_the_whole_cluster() {
     a_browsers_token_works_at_another_node(&site).await;
     only_its_owner_resumes_a_conversation(&site).await;
     a_stopping_node_closes_conversations_and_charges_them(&mut site).await;
+    a_conversation_goes_on_without_a_quorum(&mut site).await;
 }
 
 async fn a_spent_budget_closes_conversations(site: &Site) {
@@ -137,4 +138,14 @@ async fn a_stopping_node_closes_conversations_and_charges_them(site: &mut Site) 
         total += first + second;
     }
     assert_spent(site, "stayer", total).await;
+}
+
+/// The third node has stopped already.
+async fn a_conversation_goes_on_without_a_quorum(site: &mut Site) {
+    let mut it = site.open(OpenAi, 0, &site.gateway.ann).await;
+    site.gateway.nodes[1].process.take().unwrap().kill().await;
+
+    // The first was reserved while there was a quorum.
+    it.respond("one", 10).await;
+    it.respond("two", 10).await;
 }

@@ -77,6 +77,7 @@ async fn rules_hold_for_a_handshake_and_for_each_message() {
     bare_names_find_their_provider(&site).await;
     a_message_names_only_the_conversations_model(&site).await;
     rules_read_models_tools_and_texts(&site).await;
+    a_session_keeps_its_earlier_tools(&site).await;
     an_approval_opens_one_conversation(&site).await;
     what_cannot_hold_for_audio_refuses_it(&site).await;
     the_services_maximum_holds(&site).await;
@@ -161,6 +162,23 @@ async fn rules_read_models_tools_and_texts(site: &Site) {
     }
     let of_bob = connect(site.gateway.nodes[0].http, "ruled", LIVE, &[("x-goog-api-key", &site.gateway.bob)]).await;
     assert_eq!(of_bob.unwrap_err().0, 403);
+}
+
+async fn a_session_keeps_its_earlier_tools(site: &Site) {
+    let mut service = site.provider.service(&site.gateway, "tooled", json!({}));
+    service["spec"]["authorization"] = inline(&[
+        rule("ALLOW", r#"ctx.user.metadata.name == "ann""#),
+        rule("DENY", r#""read" in ctx.request.llm.toolNames && "mail" in ctx.request.llm.toolNames"#),
+    ]);
+    site.gateway.apply(&[service]).await;
+    let offer = |name: &str| update(json!({ "tools": [{ "type": "function", "name": name }] }));
+
+    for [first, second] in [["read", "mail"], ["mail", "read"]] {
+        let (mut caller, mut provider) = converse(site, "tooled").await;
+        caller.pass(&offer(first), &mut provider).await;
+        caller.pass(&update(json!({ "tools": [] })), &mut provider).await;
+        assert_refused((caller, provider), &offer(second), "DENIED").await;
+    }
 }
 
 async fn an_approval_opens_one_conversation(site: &Site) {

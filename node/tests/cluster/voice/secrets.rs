@@ -77,6 +77,10 @@ async fn refuses_bad_requests(gateway: &Gateway) {
         assert_eq!(gateway.call(request(&gateway.ann, more.clone())).await.code(), code, "{more}");
     }
 
+    let empty = post_json("ai", "/v1/realtime/client_secrets", json!({}).to_string()).token(&gateway.ann);
+    let refusal = gateway.call(empty).await.text();
+    assert!(refusal.contains("session.model"), "{refusal}");
+
     let narrow = gateway.api.task(&gateway.ann, json!({ "models": ["scribe"] })).await;
     assert_eq!(gateway.call(request(&narrow.token, json!({}))).await.code(), "DENIED");
 }

@@ -16,8 +16,7 @@ use octelium_policy::{Context, Reads, Value};
 
 use super::{
     conversation::{self, Conversation, Opened},
-    decide::{self, NO_MESSAGE},
-    handles,
+    decide, handles,
     handshake::Accept,
     secret,
 };
@@ -104,7 +103,8 @@ pub(in crate::llm) async fn read(
         // A browser doesn't choose whose budget it spends.
         let end_user = if secret::session_of(exchange).is_some() { secret::end_user_of(exchange) } else { end_user };
         let prompt = Prompt { end_user, ..voice::prompt(decide::full_name(exchange, &model)) };
-        set_prompt(call, exchange, prompt, Bytes::from_static(NO_MESSAGE));
+        let body = decide::model_body(&prompt);
+        set_prompt(call, exchange, prompt, body);
     }
 
     if let Some(proxy) = proxy.filter(|proxy| resumed::may_inherit(proxy, call, exchange)) {
@@ -221,5 +221,5 @@ async fn connect_late(
     let cx = RouteContext { proxy, route: &route, routes: &proxy.routes() };
     let response = Box::pin(pipeline::after_upgrade(cx, outer)).await?;
     let connected = Opening::take(call, &response).and_then(|opening| opening.connected);
-    connected.ok_or_else(|| invalid(format!("the Service answers this itself, with status {}", response.status)))
+    connected.ok_or_else(|| decide::answered(response.status))
 }

@@ -5,8 +5,8 @@ use std::{pin::pin, rc::Rc, sync::Arc};
 use bytes::Bytes;
 use http::StatusCode;
 use octelium_actors::router::{Route, Routes};
-use octelium_http::Response;
-use octelium_llm::{Endpoint, Prompt, voice};
+use octelium_http::{Detail, Response};
+use octelium_llm::{Endpoint, Prompt, json, voice};
 
 use super::admit::set_prompt;
 use crate::{
@@ -22,8 +22,6 @@ use crate::{
     respond::{Code, Rejection},
 };
 
-/// The body that rules see where there is no message.
-pub(super) const NO_MESSAGE: &[u8] = b"{}";
 /// The names of tools stay in memory for as long as the conversation lasts.
 const TOOLS_MAX: usize = 1024;
 const TOOL_NAMES_BYTES_MAX: usize = 64 << 10;
@@ -97,7 +95,8 @@ impl Decider {
         call.own_account.clone_from(&self.call.own_account);
         let call = Rc::new(call);
         let mut exchange = child(outer, &call);
-        set_prompt(&call, &mut exchange, prompt, message.cloned().unwrap_or(Bytes::from_static(NO_MESSAGE)));
+        let body = message.cloned().unwrap_or_else(|| model_body(&prompt));
+        set_prompt(&call, &mut exchange, prompt, body);
 
         let route = exchange.request.route.clone().expect("a call has a Service");
         let routes = self.proxy.routes();
@@ -167,9 +166,14 @@ pub(super) fn full_name(exchange: &Exchange, model: &str) -> Arc<str> {
     normalize::qualified_name(exchange, model).as_deref().unwrap_or(model).into()
 }
 
+/// The body that rules see where there is no message, so that one on `bodyMap.model` holds as it does for a call.
+pub(super) fn model_body(prompt: &Prompt) -> Bytes {
+    format!(r#"{{"model":{}}}"#, json::string(&prompt.model)).into()
+}
+
 /// Frees a message that has been decided.
 pub(super) fn forget_message(Exchange { request, .. }: &mut Exchange) {
-    request.buffered = Some(Bytes::from_static(NO_MESSAGE));
+    request.buffered = request.protocol.llm().and_then(|call| call.prompt.get()).map(|prompt| model_body(prompt));
     request.body_map = None;
     request.reservation = None;
     request.protocol.drop_texts();
@@ -204,6 +208,12 @@ pub(super) fn lacks_transcription(model: &str, config: &str) -> Rejection {
          model is listed already, it needs this target"
     );
     Rejection::new(Code::ModelUnknown, cause)
+}
+
+/// Stands for a plugin's or the Service's own response, which a caller can't get after the upgrade.
+pub(in crate::llm) fn answered(status: StatusCode) -> Rejection {
+    let cause = format!("The Service or one of its plugins has answered with status {status}.");
+    Rejection::new(Code::Denied, cause.clone()).with_detail(Detail::Advice(cause))
 }
 
 /// Refuses a conversation under a control that couldn't hold for it.
