@@ -210,6 +210,11 @@ async fn a_team_sees_and_changes_only_its_own(teams: &Teams, admin: &Browser) {
         json!({ "users": ["bea"], "teams": ["payments"] })
     );
 
+    let agent = [("name", "travel"), ("url", &*teams.payments.url()), ("a2a-endpoint", "/rpc")];
+    let published = send(&ann, "/publish", &agent).await;
+    expect(&published, 200, "is published");
+    assert!(!published.text().contains("Add a route"));
+
     for (browser, query, count) in [
         (admin, "of=User&q=bot", 30),
         (admin, "of=User&q=Bot-4", 5),

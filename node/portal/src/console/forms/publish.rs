@@ -1,6 +1,6 @@
 //! Publishes an HTTP API or a web application as a Service.
 
-use octelium_api::{Kind, name};
+use octelium_api::{Kind, Object, a2a, name};
 use octelium_tokens::browser::origin_of;
 use serde_json::json;
 
@@ -78,9 +78,11 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     let mut next = vec![
         ("Check the upstream", url("/console/check-service", &[("name", &name::canonical_service(&name))])),
         ("Create a key", url("/console/new-key", &[("team", &place.team), ("service", &name)])),
-        ("Add a route", url("/console/route", &[("service", &name)])),
-        ("Show the Service", url("/console/services", &[("name", &name)])),
     ];
+    if !is_agent(console, &name).await {
+        next.push(("Add a route", url("/console/route", &[("service", &name)])));
+    }
+    next.push(("Show the Service", url("/console/services", &[("name", &name)])));
     next.extend(Purpose::Api { service: &name }.corrections(console, &secret).await);
     let done = Done {
         product: Product::new(
@@ -96,4 +98,10 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         ..Done::default()
     };
     Ok(done.show(&form, "Published API", &format!("`{name}` is published")))
+}
+
+/// Reads the stored Service, since several of the form's fields make it an agent's.
+async fn is_agent(console: &Console, name: &str) -> bool {
+    let Some(Object::Service(service)) = console.find(Kind::Service, name).await else { return false };
+    service.spec.as_ref().is_some_and(a2a::is_served)
 }
