@@ -2150,8 +2150,8 @@ pub mod service {
                             /// The header's value, as written: printable ASCII, at most 8192 bytes.
                             #[prost(string, tag = "2")]
                             Value(::prost::alloc::string::String),
-                            /// A CEL expression over `ctx` that makes the value, a string; if it makes none, nothing is sent. At most
-                            /// 10000 bytes.
+                            /// A CEL expression over `ctx` that makes the value, a string. If it fails or the value is invalid, the
+                            /// caller gets 502. At most 10000 bytes.
                             #[prost(string, tag = "4")]
                             Eval(::prost::alloc::string::String),
                             /// A Rego module, package `octelium.eval`, whose rule `result` is the value, as with `eval`. At most
@@ -2191,8 +2191,8 @@ pub mod service {
                             /// This text: a host and maybe a port, at most 256 bytes.
                             #[prost(string, tag = "2")]
                             Value(::prost::alloc::string::String),
-                            /// The result of a CEL expression over `ctx`: the same form; if it makes none, nothing is sent. At most
-                            /// 10000 bytes.
+                            /// A CEL expression over `ctx` that makes the host. If it fails or the host is invalid, the caller gets
+                            /// 502. At most 10000 bytes.
                             #[prost(string, tag = "3")]
                             Eval(::prost::alloc::string::String),
                             /// A Rego module, package `octelium.eval`, whose rule `result` is the host, as with `eval`. At most
@@ -3673,7 +3673,7 @@ pub mod service {
                         /// Refuses callers that ask too often.
                         #[prost(message, tag = "8")]
                         RateLimit(RateLimit),
-                        /// Caches responses for exact repetitions of a request. Despite its name, it doesn't match similar prompts.
+                        /// Caches the responses that allow it (RFC 9111).
                         #[prost(message, tag = "9")]
                         Cache(Cache),
                         /// Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is

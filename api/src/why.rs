@@ -74,7 +74,7 @@ pub fn facts(of: &Explanation) -> [(&'static str, String); 14] {
         ("Service", of.service.clone()),
         ("Operation", of.operation.clone()),
         ("Approval", of.approval_id.clone()),
-        ("Gates", of.gates.clone()),
+        ("Precheck", if of.gates == "open" { "passed".to_owned() } else { of.gates.clone() }),
         ("Config", of.config.clone()),
         ("Plugin", of.plugin.clone()),
         ("Upstream", of.upstreams.join(", ")),

@@ -176,7 +176,8 @@ impl<'a, F: FnMut(usize, &[u8]) -> Option<usize>, const IS_STRICT: bool> Checker
     fn object(&mut self, depth: usize, number: Option<usize>) -> Result<(), Malformed> {
         let (start, first) = (self.at, self.keys.len());
         self.sequence(b'}', |this| {
-            let (key, is_plain) = if this.peek() == Some(b'"') { this.string()? } else { this.fail("no key")? };
+            let (key, is_plain) =
+                if this.peek() == Some(b'"') { this.string()? } else { this.fail("no quoted JSON field name")? };
             if this.keys.len() == this.keys_max {
                 return Err(Malformed { fault: Fault::TooManyKeys(this.keys_max), at: this.at });
             }

@@ -102,7 +102,7 @@ impl JoinHandler {
     fn check_open_to(&self, level: Level) -> Result<()> {
         let needed = self.control.watch().borrow().level();
         if level < needed {
-            bail!("this cluster uses features of level {needed}, which the node's version lacks: upgrade the node");
+            bail!("this cluster uses features that the node's version lacks: upgrade the node");
         }
         self.check_no_rotation()
     }

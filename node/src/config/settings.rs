@@ -87,7 +87,7 @@ pub struct Settings {
     #[arg(long, env = "OCTELIUM_NODE_RECORDS_KEEP", value_name = "DURATION")]
     #[serde(default, deserialize_with = "duration_text")]
     pub records_keep: Option<String>,
-    /// Disk space for them; 0 keeps none [default: 2GiB; 0 with accessLog off, unless recordsKeep is set]
+    /// Disk space for them; 0 keeps none [default: a quarter of the disk, at least 2GiB; 0 with accessLog off, unless recordsKeep is set]
     #[arg(long, env = "OCTELIUM_NODE_RECORDS_BYTES_MAX", value_name = "SIZE", value_parser = parse_size::<u64>)]
     #[serde(default, deserialize_with = "size")]
     pub records_bytes_max: Option<u64>,

@@ -56,11 +56,11 @@ async fn ten_refusals_of_three_nodes_are_each_explained_in_one_step() {
         assert!(!text.contains(&refusals.token) && !text.contains("PRJ-7"), "{text}");
         texts.push(text);
     }
-    let parts = [r#"✓ ctx.request.http.method == "DELETE""#, r#"ctx.user.spec.groups = ["dev"]"#, "Gates     open"];
+    let parts = [r#"✓ ctx.request.http.method == "DELETE""#, r#"ctx.user.spec.groups = ["dev"]"#, "Precheck  passed"];
     assert_lines(&texts[0], &parts);
     assert_lines(
         &texts[1],
-        &["Gates     USER_LOCKED", "To do     Lift the lock with `octeliumctl unlock user intruder`."],
+        &["Precheck  USER_LOCKED", "To do     Lift the lock with `octeliumctl unlock user intruder`."],
     );
     assert!(texts[2].contains("scopes service:ai.default"), "{}", texts[2]);
     assert!(texts[8].contains("Upstream  http://127.0.0.1:"), "{}", texts[8]);

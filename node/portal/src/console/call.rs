@@ -143,7 +143,7 @@ pub fn figures(of: &Explanation, call: &Call) -> Vec<(&'static str, String, Stri
 pub fn facts(of: &Explanation, call: &Call) -> Vec<(&'static str, String)> {
     // The figures have the response, the IDs come last, and the rest is about the rules.
     let general =
-        why::facts(of).into_iter().filter(|(label, _)| !["Response", "Gates", "Config", "ID"].contains(label));
+        why::facts(of).into_iter().filter(|(label, _)| !["Response", "Precheck", "Config", "ID"].contains(label));
     let word = |name: &str| name.to_ascii_lowercase().replace('_', " ");
     let own = [
         ("End user", call.end_user.clone()),

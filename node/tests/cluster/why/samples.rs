@@ -69,7 +69,7 @@ async fn requests_models_and_tools_are_explained_without_being_sent() {
     let cases: [(&str, &str, &[&str]); 19] = [
         ("--as ann orders", "DENIED", &["DENIED    No rule allows it.", "Caller    User ann, Groups staff"]),
         ("--anonymous orders", "DENIED", &["Detail    no credential"]),
-        ("--as ann --scope service:ai orders", "DENIED", &["Gates     SCOPE_UNAUTHORIZED"]),
+        ("--as ann --scope service:ai orders", "DENIED", &["Precheck  SCOPE_UNAUTHORIZED"]),
         (
             "--key laptop orders -H X-Team:red",
             "ALLOWED",

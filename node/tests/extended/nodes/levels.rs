@@ -138,7 +138,7 @@ async fn a_new_field_waits_for_the_last_old_member_and_then_keeps_old_nodes_out(
 
     let (mut late, invitation) = (empty(), last.invitation("10m").await);
     let exit = start_old(&release, &mut late, &["--join", &invitation]).await.unwrap_err();
-    assert!(exit.errors.contains("level 7") && exit.errors.contains("upgrade the node"), "{exit:?}");
+    assert!(exit.errors.contains("features that the node's version lacks: upgrade the node"), "{exit:?}");
     assert_eq!(nodes(&api).await.nodes.len(), 3);
     late.restart(&["--join", &invitation]).await;
     assert_eq!(sent_by(&late).await, 100, "the token wasn't used up");
