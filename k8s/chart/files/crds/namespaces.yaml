@@ -213,6 +213,10 @@ spec:
                                     description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                                     nullable: true
                                     type: string
+                                  writes:
+                                    description: "Only for requests that may change something: those that `readOnly` denies, except git's clones and fetches. Not with `readOnly`. Default: false. Since level 25."
+                                    nullable: true
+                                    type: boolean
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               nullable: true

@@ -116,9 +116,7 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     cache:
-                      description: >-
-                        Caches responses for exact repetitions of a request. Despite its name, it
-                        doesn't match similar prompts.
+                      description: Caches the responses that allow it (RFC 9111).
                       nullable: true
                       properties:
                         allowUnsafeMethods:

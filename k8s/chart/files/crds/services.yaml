@@ -320,6 +320,10 @@ spec:
                                     description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                                     nullable: true
                                     type: string
+                                  writes:
+                                    description: "Only for requests that may change something: those that `readOnly` denies, except git's clones and fetches. Not with `readOnly`. Default: false. Since level 25."
+                                    nullable: true
+                                    type: boolean
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               nullable: true
@@ -517,6 +521,11 @@ spec:
                     description: Settings of modes HTTP, WEB and GRPC.
                     nullable: true
                     properties:
+                      a2a:
+                        description: "Serves an A2A agent, and keeps each User's tasks apart; `{}` turns it on. It takes two paths at the upstream: `endpoint`, for JSON-RPC (default: that of the upstream's URL), and `cardPath` (default: `/.well-known/agent-card.json` below that URL). `spec.config` only. Since level 25."
+                        nullable: true
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       auth:
                         description: >-
                           The credential that the gateway adds for the upstream, so that callers never
@@ -1002,8 +1011,8 @@ spec:
                                   type: boolean
                                 eval:
                                   description: >-
-                                    A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                    nothing is sent. At most 10000 bytes.
+                                    A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                    value is invalid, the caller gets 502. At most 10000 bytes.
                                   nullable: true
                                   type: string
                                 keepIfEmpty:
@@ -1054,8 +1063,8 @@ spec:
                                   type: boolean
                                 eval:
                                   description: >-
-                                    A CEL expression over `ctx` that makes the value, a string; if it makes none,
-                                    nothing is sent. At most 10000 bytes.
+                                    A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                    value is invalid, the caller gets 502. At most 10000 bytes.
                                   nullable: true
                                   type: string
                                 keepIfEmpty:
@@ -1119,7 +1128,9 @@ spec:
                             nullable: true
                             properties:
                               eval:
-                                description: "The result of a CEL expression over `ctx`: the same form; if it makes none, nothing is sent. At most 10000 bytes."
+                                description: >-
+                                  A CEL expression over `ctx` that makes the host. If it fails or the host is
+                                  invalid, the caller gets 502. At most 10000 bytes.
                                 nullable: true
                                 type: string
                               opa:
@@ -1329,9 +1340,7 @@ spec:
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                             cache:
-                              description: >-
-                                Caches responses for exact repetitions of a request. Despite its name, it
-                                doesn't match similar prompts.
+                              description: Caches the responses that allow it (RFC 9111).
                               nullable: true
                               properties:
                                 allowUnsafeMethods:
@@ -2776,6 +2785,14 @@ spec:
                                     description: "What it costs. Default: what `prices` or the built-in table says."
                                     nullable: true
                                     properties:
+                                      audioInput:
+                                        description: "For a million tokens of audio input. Default: derived from the listed price. Since level 25."
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      audioOutput:
+                                        description: "For a million tokens of audio output. Default: derived from the listed price. Since level 25."
+                                        nullable: true
+                                        x-kubernetes-preserve-unknown-fields: true
                                       cacheRead:
                                         description: "For a million tokens that are read from the provider's cache. Default: as `input`."
                                         nullable: true
@@ -6623,6 +6640,52 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              egress:
+                description: >-
+                  Hosts that a sandbox reaches through this Service, like `github.com`. Implies
+                  `isPublic`. At most 64. Since level 25.
+                items:
+                  type: string
+                nullable: true
+                type: array
+              egressOverrides:
+                description: Another upstream or credential for some of them. At most 64. Since level 25.
+                items:
+                  properties:
+                    host:
+                      description: One of `egress`. Required.
+                      nullable: true
+                      type: string
+                    upstream:
+                      description: "The URL of a mirror, which may have a path. Default: the Service's `upstream`, or else `https://` and the host."
+                      nullable: true
+                      type: string
+                    upstreamAuth:
+                      description: "Its credential. Default: the Service's."
+                      nullable: true
+                      properties:
+                        fromSecret:
+                          description: Name of the Secret that holds it. Required.
+                          nullable: true
+                          type: string
+                        header:
+                          description: Sends it alone in this header, such as `X-Api-Key`.
+                          nullable: true
+                          type: string
+                        username:
+                          description: Sends it as this user's password, by HTTP Basic.
+                          nullable: true
+                          type: string
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    withoutUpstreamAuth:
+                      description: "It gets no credential. Default: false."
+                      nullable: true
+                      type: boolean
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                nullable: true
+                type: array
               expires:
                 description: >-
                   How long callers may cache responses. Short for `config.http.expires`. Since
@@ -6753,6 +6816,10 @@ spec:
                       description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                       nullable: true
                       type: string
+                    writes:
+                      description: "Only for requests that may change something: those that `readOnly` denies, except git's clones and fetches. Not with `readOnly`. Default: false. Since level 25."
+                      nullable: true
+                      type: boolean
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                 nullable: true
@@ -6873,6 +6940,10 @@ spec:
                             description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                             nullable: true
                             type: string
+                          writes:
+                            description: "Only for requests that may change something: those that `readOnly` denies, except git's clones and fetches. Not with `readOnly`. Default: false. Since level 25."
+                            nullable: true
+                            type: boolean
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       nullable: true
