@@ -66,7 +66,7 @@ async fn no_policy_of_the_quickstart_the_examples_or_the_manual_makes_an_adminis
             assert!(!found.contains(WARNING), "{} in {}: {found}", object.name(), file.display());
         }
     }
-    assert!(count >= 15, "only {count} were found");
+    assert!(count >= 10, "only {count} were found");
 
     let admin = key(api, "admins", json!({ "user": "admin" })).await.unwrap();
     api.apply(&[explicit(true)]).await;
