@@ -31,7 +31,7 @@ function converse({ example, value }) {
   };
   socket.onmessage = ({ data }) => {
     seen.push(JSON.parse(data).type);
-    if (seen.at(-1) === "response.done") window.endTask();
+    if (seen.at(-1) === "response.done") globalThis.endTask();
   };
   return new Promise((resolve) => (socket.onclose = ({ code, reason }) => resolve([...seen, code, reason.split(":")[0]])));
 }
