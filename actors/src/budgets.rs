@@ -8,6 +8,7 @@ pub mod backlog;
 mod desk;
 mod durability;
 pub mod holder;
+mod ids;
 mod outage;
 mod period;
 mod position;
@@ -369,22 +370,24 @@ impl Budget {
 
     /// The account in which a request with this key counts at this time.
     pub fn account_id(&self, service_uid: &str, key: &str, unix_nanos: i64) -> [u8; 16] {
-        self.id_in(self.period.span(unix_nanos), service_uid, key)
+        let span = self.period.span(unix_nanos);
+        let (zone, first_day) = span.identity();
+        account_id(self.unit, span.window_ns(), first_day, self.id_parts(service_uid, zone, key))
     }
 
     /// The limit is no part of the account's id, so that changing it keeps what was used.
-    fn id_in(&self, span: Span<'_>, service_uid: &str, key: &str) -> [u8; 16] {
-        let (scope, name): (&str, &str) = match &self.shared_as {
-            Some(name) => ("", name),
-            None => (service_uid, &self.plugin),
-        };
-        let (zone, first_day) = span.identity();
-        account_id(self.unit, span.window_ns(), first_day, [scope, name, zone, key])
+    fn id_parts<'a>(&'a self, service_uid: &'a str, zone: &'a str, key: &'a str) -> [&'a str; 4] {
+        match &self.shared_as {
+            Some(name) => ["", name, zone, key],
+            None => [service_uid, &self.plugin, zone, key],
+        }
     }
 }
 
 fn key(budget: &Budget, claim: &Claim<'_>, span: Span<'_>) -> Key {
-    Key { id: budget.id_in(span, claim.service_uid, claim.key), limit: budget.limit.min(LIMIT_MAX) }
+    let (zone, first_day) = span.identity();
+    let parts = budget.id_parts(claim.service_uid, zone, claim.key);
+    Key { id: ids::cached(budget.unit, span.window_ns(), first_day, parts), limit: budget.limit.min(LIMIT_MAX) }
 }
 
 #[cfg(test)]

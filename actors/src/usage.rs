@@ -7,15 +7,12 @@ use std::{
     hash::BuildHasher,
     sync::{
         Arc,
-        atomic::{
-            AtomicBool, AtomicUsize,
-            Ordering::{Relaxed, SeqCst},
-        },
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 pub use octelium_consensus::state::usage::Sums;
 use octelium_consensus::state::usage::{Labels, OTHER};
 use octelium_http::occupancy::{Occupancy, WhenFull};
@@ -38,7 +35,7 @@ const MODEL_BYTES_MAX: usize = 128;
 const JOURNALED_WITHIN: Duration = Duration::from_secs(5);
 
 /// What a call is accounted to.
-#[derive(Debug, Clone, Copy, Default, Hash, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Names<'a> {
     /// When it began, in Unix seconds.
     pub unix: i64,
@@ -95,7 +92,7 @@ pub(crate) struct Changes {
     pub(crate) rows: HashTable<(u64, Arc<Labels>, Sums)>,
     pub(crate) charges: BTreeMap<Key, Amount>,
     /// Calls in flight that are new or have a new estimate, by their IDs.
-    pub(crate) estimates: BTreeMap<u64, Estimate>,
+    pub(crate) estimates: HashMap<u64, Estimate>,
     pub(crate) ended: Vec<u64>,
 }
 
@@ -142,9 +139,11 @@ impl Default for Ledger {
     }
 }
 
+/// How many threads have a shard.
+static THREADS: AtomicUsize = AtomicUsize::new(0);
+
 fn own_shard() -> usize {
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
+    thread_local!(static SHARD: usize = THREADS.fetch_add(1, SeqCst) % SHARDS);
     SHARD.with(|shard| *shard)
 }
 
@@ -156,15 +155,15 @@ impl Ledger {
         estimate: Sums,
         owed: impl Iterator<Item = (&'a Hold, u64)>,
     ) -> Call {
-        names.unix = i64::from(names.day()) * 86_400;
         names.model = &names.model[..names.model.floor_char_boundary(MODEL_BYTES_MAX)];
         let shard = own_shard();
         let mut table = self.change(shard);
         if table.changes.rows.len() >= ROWS_MAX {
             (names.model, names.end_user) = (OTHER, if names.end_user.is_empty() { "" } else { OTHER });
         }
-        let hash = self.hasher.hash_one(names);
-        let known = table.changes.rows.find(hash, |(_, labels, _)| Names::of(labels) == names);
+        // The other names follow from these, or have few values.
+        let hash = self.hasher.hash_one([names.service, names.user, names.key, names.model, names.end_user]);
+        let known = table.changes.rows.find(hash, |(_, labels, _)| names.are(labels));
         let labels = known.map_or_else(|| Arc::new(names.to_labels()), |(_, labels, _)| Arc::clone(labels));
         table.begun += 1;
         let call = Call { ledger: Arc::clone(self), shard, number: table.begun, hash, labels };
@@ -194,7 +193,7 @@ impl Ledger {
     /// Takes all changes out.
     pub(crate) fn collect(&self) -> impl Iterator<Item = Changes> {
         self.is_dirty.store(false, SeqCst);
-        self.shards.iter().map(|shard| {
+        self.shards.iter().take(THREADS.load(SeqCst)).map(|shard| {
             let mut table = shard.0.lock();
             table.collected = table.begun;
             std::mem::take(&mut table.changes)
@@ -278,22 +277,41 @@ impl Drop for Call {
     }
 }
 
-impl<'a> Names<'a> {
-    fn of(labels: &'a Labels) -> Self {
-        Self {
-            unix: i64::from(labels.day) * 86_400,
-            groups: &labels.groups,
-            user: &labels.user,
-            service: &labels.service,
-            key: &labels.key,
-            model: &labels.model,
-            payer: &labels.payer,
-            provider: &labels.provider,
-            end_user: &labels.end_user,
-            user_uid: &labels.user_uid,
-            team_uid: &labels.team_uid,
-            service_team_uid: &labels.service_team_uid,
-        }
+/// Compares texts that are often empty. With AVX-512, glibc's `memcmp` is very slow on the dangling pointer of an empty `String`.
+#[inline]
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    if one.is_empty() { other.is_empty() } else { one == other }
+}
+
+impl Names<'_> {
+    fn are(&self, labels: &Labels) -> bool {
+        let Labels {
+            day,
+            groups,
+            user,
+            service,
+            key,
+            model,
+            payer,
+            provider,
+            end_user,
+            user_uid,
+            team_uid,
+            service_team_uid,
+        } = labels;
+        let pairs = [
+            (self.user, user),
+            (self.service, service),
+            (self.key, key),
+            (self.model, model),
+            (self.payer, payer),
+            (self.provider, provider),
+            (self.end_user, end_user),
+            (self.user_uid, user_uid),
+            (self.team_uid, team_uid),
+            (self.service_team_uid, service_team_uid),
+        ];
+        self.day() == *day && self.groups == groups && pairs.iter().all(|(name, label)| is_same(name, label))
     }
 
     fn day(self) -> u32 {
