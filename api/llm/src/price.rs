@@ -26,9 +26,25 @@ pub fn parse_dollars(text: &str) -> Option<u64> {
 
 /// Writes an amount as US dollars, without zeros at the end.
 pub fn dollars(amount: u64) -> String {
-    let mut text = format!("{}.{:06}", amount / MILLION, amount % MILLION);
-    text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
-    text
+    let mut text = Vec::new();
+    write_dollars(&mut text, amount);
+    text.into_iter().map(char::from).collect()
+}
+
+/// Appends the text of [`dollars`].
+pub fn write_dollars(out: &mut Vec<u8>, amount: u64) {
+    let whole = amount / MILLION;
+    let places = (0..=whole.checked_ilog10().unwrap_or(0)).rev();
+    out.extend(places.map(|place| b'0' + (whole / 10_u64.pow(place) % 10) as u8));
+
+    let mut fraction = amount % MILLION;
+    if fraction > 0 {
+        out.push(b'.');
+    }
+    while fraction > 0 {
+        out.push(b'0' + (fraction * 10 / MILLION) as u8);
+        fraction = fraction * 10 % MILLION;
+    }
 }
 
 /// What a rate is for.
@@ -311,7 +327,7 @@ impl Price {
     pub fn rate(&self, kind: Kind, input: u64, options: Options) -> u64 {
         let of_tier = |tier| {
             let rates =
-                self.rates.iter().filter(|rate| rate.kind == kind && rate.tier == tier && rate.above < input.max(1));
+                self.rates.iter().filter(|rate| rate.tier == tier && rate.kind == kind && rate.above < input.max(1));
             rates.max_by_key(|rate| rate.above).map(|rate| rate.amount)
         };
         let own = match options.tier {
@@ -319,7 +335,7 @@ impl Price {
             Tier::Flex => of_tier(Tier::Flex).or_else(|| of_tier(Tier::Standard)),
             tier => of_tier(tier).max(of_tier(Tier::Standard)),
         };
-        own.or(kind.usual_rate().filter(|_| !self.is_written))
+        own.or_else(|| kind.usual_rate().filter(|_| !self.is_written))
             .unwrap_or_else(|| kind.fallback().map_or(0, |kind| self.rate(kind, input, options)))
     }
 
@@ -400,6 +416,18 @@ impl Price {
         {
             sum = sum.saturating_mul(factor.unwrap_or(1000).into()).div_ceil(1000);
         }
+        if *units != Units::default() || self.search_unit == Some(SearchUnit::Request) {
+            sum = sum.saturating_add(self.fees(units, options));
+        }
+
+        // Dividing 128 bits takes far longer.
+        let amount = u64::try_from(sum).map(|sum| sum.div_ceil(MILLION));
+        amount.or_else(|_| u64::try_from(sum.div_ceil(MILLION.into()))).unwrap_or(u64::MAX).saturating_add(self.request)
+    }
+
+    /// The [sum](Self::sum) for all but tokens.
+    #[cold]
+    fn fees(&self, units: &Units, options: Options) -> u128 {
         let (searches, map_searches) = match self.search_unit.unwrap_or(SearchUnit::Query) {
             SearchUnit::Query => (units.searches, units.map_searches),
             SearchUnit::Prompt => (units.searches.min(1), units.map_searches.min(1)),
@@ -419,9 +447,7 @@ impl Price {
             (Kind::Character, units.characters),
             (Kind::TextMessage, units.text_messages),
         ];
-        let sum = sum.saturating_add(self.sum(&fees, 0, options));
-        let sum = sum.saturating_add(self.sum(&[(Kind::Second, units.audio_millis)], 0, options) / 1000);
-        u64::try_from(sum.div_ceil(MILLION.into())).unwrap_or(u64::MAX).saturating_add(self.request)
+        self.sum(&fees, 0, options).saturating_add(self.sum(&[(Kind::Second, units.audio_millis)], 0, options) / 1000)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a provider's response says of its usage, its content and its end. Whole responses and the events of streams have the
 //! same members for the most part, so one reader serves both.
 
+mod chat;
 mod cohere;
 mod containers;
 mod interactions;
@@ -201,43 +202,6 @@ impl Reading {
         };
         self.output_bytes += length as u64;
         self.has_content |= length > 0;
-    }
-
-    fn chat(&mut self, endpoint: Endpoint, data: Json<'_>) -> bool {
-        if data.raw() == b"[DONE]" {
-            (self.is_complete, self.is_over, self.is_usage_final) = (true, true, self.usage.is_some());
-            return false;
-        }
-        let [choices, usage, error, id, model, tier, groq] =
-            data.pick(["choices", "usage", "error", "id", "model", "service_tier", "x_groq"]);
-        self.fail(error);
-        keep(&mut self.id, id);
-        keep(&mut self.model, model);
-        keep(&mut self.tier, tier);
-        let mut has_choices = false;
-        for choice in choices.items() {
-            let [delta, text, reason, own] = choice.pick(["delta", "text", "finish_reason", "usage"]);
-            for member in delta.members().filter(|member| *member.key != *b"role") {
-                if *member.key == *b"executed_tools" {
-                    self.executed_tools(member.value);
-                }
-                self.content(member.value);
-            }
-            if groq.is_set() {
-                self.executed_tools(choice.get("message").get("executed_tools"));
-            }
-            self.content(text);
-            self.finish(reason);
-            if own.is_object() && reason.is_set() {
-                self.choice_usage(own);
-            }
-            has_choices = true;
-        }
-        if groq.is_set() {
-            self.groq_usage(groq);
-        }
-        self.openai_usage(endpoint, usage);
-        usage.is_set() && !has_choices && !error.is_set()
     }
 
     fn responses(&mut self, data: Json<'_>) {

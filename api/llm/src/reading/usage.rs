@@ -116,7 +116,6 @@ pub(super) fn share(details: Json<'_>, key: &str, value: &str, count: &str) -> u
 
 /// The cost in a `usage`, in millionths of a dollar.
 fn stated_cost(usage: Json<'_>) -> Option<u64> {
-    memchr::memmem::find(usage.raw(), b"cost")?;
     let [cost, estimated, ticks, is_byok, details, market] =
         usage.pick(["cost", "estimated_cost", "cost_in_usd_ticks", "is_byok", "cost_details", "market_cost"]);
     let amount = |value: Json<'_>| {
@@ -145,6 +144,7 @@ struct Counts {
     /// Perplexity leaves all reasoning out of its output and its total, and Vercel that of Gemini.
     is_perplexity: bool,
     is_vercel: bool,
+    states_cost: bool,
     searches: Option<u64>,
     search: Option<Search>,
     citation_tokens: u64,
@@ -179,6 +179,7 @@ impl Counts {
                     counts.searches = Some(kinds.into_iter().filter_map(units).sum());
                 }
                 b"seconds" | b"prompt_audio_seconds" => counts.audio_seconds = value.number().filter(|it| *it > 0.0),
+                b"cost" | b"estimated_cost" | b"cost_in_usd_ticks" => counts.states_cost = true,
                 b"market_cost" => counts.is_vercel = true,
                 key => counts.add_detail(key, value),
             }
@@ -272,7 +273,9 @@ impl Reading {
 
     pub(super) fn openai_usage(&mut self, endpoint: Endpoint, usage: Json<'_>) {
         let Some(counts) = usage.is_object().then(|| Counts::read(usage)).flatten() else { return };
-        self.stated_cost = stated_cost(usage).or(self.stated_cost);
+        if counts.states_cost {
+            self.stated_cost = stated_cost(usage).or(self.stated_cost);
+        }
         self.search = counts.search.or(self.search);
         self.units.searches = counts.searches.unwrap_or(self.units.searches);
         self.units.citation_tokens = counts.citation_tokens;
@@ -309,9 +312,17 @@ impl Reading {
         let Some(mut counts) = tokens(counts).filter(|_| usage.is_object() && (has_output || !self.is_complete)) else {
             return false;
         };
-        let [details, iterations, tools, speed, region] =
-            usage.pick(["output_tokens_details", "iterations", "server_tool_use", "speed", "inference_geo"]);
-        self.stated_cost = stated_cost(usage);
+        let [details, iterations, tools, speed, region, costs @ ..] = usage.pick([
+            "output_tokens_details",
+            "iterations",
+            "server_tool_use",
+            "speed",
+            "inference_geo",
+            "cost",
+            "estimated_cost",
+            "cost_in_usd_ticks",
+        ]);
+        self.stated_cost = if costs.into_iter().any(Json::is_set) { stated_cost(usage) } else { None };
         self.units.searches = units(tools.get("web_search_requests")).unwrap_or(self.units.searches);
         self.is_fast = speed.escaped().map(|speed| speed == b"fast").or(self.is_fast);
         let is_regional = region.escaped().map(|region| !matches!(region, b"global" | b"not_available" | b""));
