@@ -148,6 +148,7 @@ enum Kind {
 
 impl Body {
     /// No bytes.
+    #[inline]
     pub fn empty() -> Self {
         Self::default()
     }
@@ -164,6 +165,7 @@ impl Body {
     }
 
     /// The same for one that lies in a box already.
+    #[inline]
     pub fn from_box(source: Box<dyn Source>) -> Self {
         Self { kind: Kind::Source(source) }
     }
@@ -194,9 +196,8 @@ impl Body {
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         let source = match &mut self.kind {
             Kind::Empty | Kind::Trailers(_) => return Poll::Ready(None),
-            Kind::Full(bytes) => {
-                let bytes = std::mem::take(bytes);
-                self.kind = Kind::Empty;
+            Kind::Full(_) => {
+                let Kind::Full(bytes) = std::mem::take(&mut self.kind) else { return Poll::Ready(None) };
                 return Poll::Ready(Some(Ok(bytes)));
             }
             Kind::Source(source) => source,
@@ -281,6 +282,7 @@ impl Body {
     }
 
     /// A second copy of this body, if it can be sent twice.
+    #[inline]
     pub fn replay(&self) -> Option<Self> {
         match &self.kind {
             Kind::Empty | Kind::Trailers(_) => Some(Self::empty()),

@@ -4,6 +4,7 @@
 mod kind;
 mod name_filter;
 mod plain;
+mod scan;
 mod store;
 mod swar;
 #[cfg(test)]
@@ -13,8 +14,8 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 pub use kind::HeaderKind;
 use name_filter::NameFilter;
+pub use scan::printable_length;
 use store::{EMPTY, Line, Store, span};
-pub use swar::printable_length;
 
 /// The headers of one message, in their order. Names are lower case; values are any bytes that HTTP allows in them
 /// (RFC 9110 §5.5), so no control byte but the tab.
@@ -29,6 +30,7 @@ pub struct Headers {
 
 impl Headers {
     /// No headers.
+    #[inline]
     pub fn new() -> Self {
         Self::default()
     }
@@ -76,6 +78,7 @@ impl Headers {
     }
 
     /// Whether there are none.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.store().lines.is_empty()
     }
@@ -92,6 +95,7 @@ impl Headers {
     }
 
     /// Number of lines.
+    #[inline]
     pub fn len(&self) -> usize {
         self.store().lines.len()
     }
@@ -124,11 +128,16 @@ impl Headers {
     /// The only value of this name; `None` if there is no line of it, or more than one.
     #[inline]
     pub fn get_one(&self, name: &str) -> Option<&[u8]> {
+        if self.seen.may_have(name.as_bytes()) { self.find_one(name) } else { None }
+    }
+
+    fn find_one(&self, name: &str) -> Option<&[u8]> {
         let mut values = self.get_all(name);
         values.next().filter(|_| values.next().is_none())
     }
 
     /// All lines: names, which are ASCII, and values.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
         let Store { bytes, lines } = self.store();
         lines.iter().map(|line| (line.name(bytes), line.value(bytes)))
@@ -172,7 +181,9 @@ impl Headers {
                 continue;
             }
             let start = line.name as usize;
-            if start != run.end {
+            if run.is_empty() {
+                run.start = start;
+            } else if start != run.end {
                 out.extend_from_slice(&bytes[std::mem::replace(&mut run, start..start)]);
             }
             run.end = (line.value + line.value_length) as usize + 2;
@@ -289,7 +300,7 @@ impl Headers {
     }
 
     /// Removes all lines of this name, and those that are the same to some servers: see [`normalized_name`].
-    #[inline]
+    #[inline(always)]
     pub fn remove_all_spellings(&mut self, name: impl AsRef<str>) {
         let name = name.as_ref();
         if !self.has_nonstandard_names && !swar::has_nonstandard(name.as_bytes()) {
@@ -305,6 +316,7 @@ impl Headers {
     }
 
     /// Keeps the lines that `keep` is true for.
+    #[inline]
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
         if let Some(Store { bytes, lines }) = self.store.as_deref_mut() {
             lines.retain(|line| keep(line.name(bytes), line.value(bytes)));

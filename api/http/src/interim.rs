@@ -29,6 +29,7 @@ pub struct Interims {
 
 impl Interims {
     /// To `sink`, for its exchange number `exchange`.
+    #[inline]
     pub fn new(sink: Rc<dyn InterimSink>, exchange: u64) -> Self {
         Self { sink: Some((sink, exchange)), ..Self::default() }
     }
@@ -41,8 +42,9 @@ impl Interims {
     }
 
     /// Chooses which of the statuses 102, 103 and 104 the client gets. By default it gets all three.
+    #[inline]
     pub fn pass_only(&mut self, is_wanted: impl Fn(u16) -> bool) {
-        self.dropped = [102, 103, 104].map(|status| !is_wanted(status));
+        self.dropped = [!is_wanted(102), !is_wanted(103), !is_wanted(104)];
     }
 
     /// Makes the engine send `Expect: 100-continue` with the request. The result is met when the upstream sends 100.
@@ -51,6 +53,7 @@ impl Interims {
     }
 
     /// Whether the request is sent with `Expect: 100-continue`.
+    #[inline]
     pub fn expects_continue(&self) -> bool {
         self.expectation.is_some()
     }

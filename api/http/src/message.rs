@@ -75,6 +75,7 @@ pub struct Response {
 
 impl Response {
     /// A response without headers and body.
+    #[inline]
     pub fn new(status: StatusCode) -> Self {
         Self { status, headers: Headers::new(), body: Body::empty(), upgrade: None }
     }

@@ -2,18 +2,7 @@
 //! caller gives all other heads to `httparse`.
 
 use super::store::{Line, Store};
-use super::{HeaderKind, Headers, printable_length};
-
-/// Letters, digits and the hyphen.
-const NAME: [bool; 256] = {
-    let mut bytes = [false; 256];
-    let mut byte = 0_u8;
-    while byte < 0x80 {
-        bytes[byte as usize] = byte.is_ascii_alphanumeric() || byte == b'-';
-        byte += 1;
-    }
-    bytes
-};
+use super::{HeaderKind, Headers, scan};
 
 impl Headers {
     /// The length and the headers of the head that `bytes` begin with, whose header lines begin at `at`.
@@ -24,18 +13,18 @@ impl Headers {
         let mut headers = Self::new();
         let Self { store, seen, .. } = &mut headers;
         let Store { bytes: copy, lines } = &mut **store.insert(Store::take());
-        let mut rest = bytes.get(at..)?;
-        while !rest.starts_with(b"\r\n") {
-            let name_length = rest.iter().position(|byte| !NAME[usize::from(*byte)])?;
-            let after_name = rest[name_length..].strip_prefix(b": ")?;
-            let (value, after_value) = after_name.split_at_checked(printable_length(after_name))?;
-            if name_length == 0 || *value.first()? == b' ' || *value.last()? == b' ' || lines.len() >= lines_max {
+        while bytes.get(at..)?.first_chunk::<2>()? != b"\r\n" {
+            let name_end = scan::name_end(bytes, at);
+            let [b':', b' ', b'!'..=b'~', ..] = bytes.get(name_end..)? else { return None };
+            let end = scan::printable_end(bytes, name_end + 2);
+            let [b'!'..=b'~', b'\r', b'\n', ..] = bytes.get(end - 1..)? else { return None };
+            if name_end == at || lines.len() >= lines_max {
                 return None;
             }
-            lines.push(Line::as_sent(at, name_length, value.len(), HeaderKind::Other));
-            rest = after_value.strip_prefix(b"\r\n")?;
-            at = bytes.len() - rest.len();
+            lines.push(Line::as_sent(at, name_end - at, end - name_end - 2, HeaderKind::Other));
+            at = end + 2;
         }
+
         copy.extend_from_slice(&bytes[..at + 2]);
         for line in lines {
             let name = &mut copy[line.name as usize..][..line.name_length as usize];
@@ -48,12 +37,20 @@ impl Headers {
 }
 
 /// Sets the bit that makes a letter lower case. Digits and the hyphen have it already.
+#[inline(always)]
 fn lower(name: &mut [u8]) {
-    let (words, rest) = name.as_chunks_mut::<4>();
-    for word in words {
-        *word = (u32::from_ne_bytes(*word) | 0x2020_2020).to_ne_bytes();
+    match name.len() {
+        4..8 => lower_ends::<4>(name),
+        8..16 => lower_ends::<8>(name),
+        16..=32 => lower_ends::<16>(name),
+        _ => name.make_ascii_lowercase(),
     }
-    for byte in rest {
-        *byte |= 0x20;
+}
+
+/// The same for the first and the last `N` bytes, which needs no loop.
+#[inline(always)]
+fn lower_ends<const N: usize>(name: &mut [u8]) {
+    for at in [0, name.len() - N] {
+        name[at..][..N].iter_mut().for_each(|byte| *byte |= 0x20);
     }
 }

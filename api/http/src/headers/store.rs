@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use super::HeaderKind;
+use super::{HeaderKind, swar};
 
 /// Stores that a thread keeps, and the room of those that are worth it.
 const KEPT_MAX: usize = 512;
@@ -83,17 +83,17 @@ impl Line {
 
     #[inline]
     pub(super) fn name(self, bytes: &[u8]) -> &[u8] {
-        bytes.get(self.name as usize..(self.name + self.name_length) as usize).unwrap_or_default()
+        bytes.get(self.name as usize..self.name as usize + self.name_length as usize).unwrap_or_default()
     }
 
     #[inline]
     pub(super) fn value(self, bytes: &[u8]) -> &[u8] {
-        bytes.get(self.value as usize..(self.value + self.value_length) as usize).unwrap_or_default()
+        bytes.get(self.value as usize..self.value as usize + self.value_length as usize).unwrap_or_default()
     }
 
     #[inline]
     pub(super) fn is_named(self, name: &[u8], bytes: &[u8]) -> bool {
-        self.name_length as usize == name.len() && self.name(bytes) == name
+        self.name_length as usize == name.len() && swar::equal(name, self.name(bytes))
     }
 }
 

@@ -15,20 +15,21 @@ pub(super) fn has_control(bytes: &[u8]) -> bool {
     }
 }
 
-/// How many bytes at the beginning are printable ASCII or spaces.
-#[inline]
-pub fn printable_length(bytes: &[u8]) -> usize {
-    let mut at = 0;
-    while let Some(word) = bytes[at..].first_chunk::<8>() {
-        let word = u64::from_le_bytes(*word);
-        // Borrows and carries begin at the first byte that is marked, so they don't move it.
-        let marks = (word.wrapping_sub(ONES * u64::from(b' ')) | word.wrapping_add(ONES)) & HIGHS;
-        if marks != 0 {
-            return at + marks.trailing_zeros() as usize / 8;
-        }
-        at += 8;
+/// Whether two names are the same. For usual lengths, a call of `memcmp` would cost more than the comparison.
+#[inline(always)]
+pub(super) fn equal(one: &[u8], other: &[u8]) -> bool {
+    #[inline(always)]
+    fn ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
+        one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
     }
-    at + bytes[at..].iter().take_while(|byte| matches!(byte, b' '..=b'~')).count()
+
+    match one.len() {
+        length if length != other.len() => false,
+        4..8 => ends::<4>(one, other),
+        8..16 => ends::<8>(one, other),
+        16..=32 => ends::<16>(one, other),
+        _ => one.iter().zip(other).all(|(one, other)| one == other),
+    }
 }
 
 /// Makes a name of ASCII lower case; whether it has other bytes than letters, digits and hyphens.
@@ -108,7 +109,7 @@ fn at_least(word: u64, bound: u8) -> u64 {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{has_control, has_nonstandard, is_nonstandard, lower, printable_length};
+    use super::{has_control, has_nonstandard, is_nonstandard, lower};
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
@@ -128,8 +129,6 @@ mod tests {
             for bytes in [&bytes[..], plain.as_bytes()] {
                 prop_assert_eq!(has_control(bytes), bytes.iter().any(|byte| *byte < b' ' || *byte == 0x7f));
             }
-            let joined = [plain.as_bytes(), &bytes].concat();
-            prop_assert_eq!(printable_length(&joined), joined.iter().take_while(|byte| matches!(byte, b' '..=b'~')).count());
         }
     }
 }

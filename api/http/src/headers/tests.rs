@@ -51,6 +51,21 @@ fn a_name_is_removed_in_every_spelling() {
 }
 
 #[test]
+fn each_byte_of_a_name_counts_whatever_its_length() {
+    for length in 1..40 {
+        let name = "a".repeat(length);
+        let head = format!("{}: B\r\n\r\n", name.to_uppercase());
+        let (_, headers) = Headers::of_plain_head(head.as_bytes(), 0, 1).unwrap();
+        assert_eq!(pairs(&headers), [(name.clone(), b"B".to_vec())]);
+        assert!(headers.contains_key(&name));
+
+        for at in 0..length {
+            assert!(!headers.contains_key([&name[..at], "b", &name[at + 1..]].concat()));
+        }
+    }
+}
+
+#[test]
 fn a_kept_buffer_shows_nothing_of_the_message_before() {
     drop(parsed("Authorization: secret\r\n\r\n"));
     let mut headers = Headers::new();

@@ -24,13 +24,14 @@ impl<'a> SingleHeader<'a> {
 
     /// Counts equal values as one, whether they are on several lines or in one list.
     #[inline]
-    fn deduplicated(self) -> Self {
-        let value = self.value.map(|value| {
-            let mut parts = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
-            let first = parts.next().unwrap_or_default();
-            if parts.all(|part| part.eq_ignore_ascii_case(first)) { first } else { value }
-        });
-        Self { value, is_repeated: self.differs, ..self }
+    fn deduplicate(&mut self) {
+        self.is_repeated = self.differs;
+        let Some(list) = self.value.filter(|value| value.contains(&b',')) else { return };
+        let mut parts = list.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+        let first = parts.next().unwrap_or_default();
+        if parts.all(|part| part.eq_ignore_ascii_case(first)) {
+            self.value = Some(first);
+        }
     }
 }
 
@@ -69,15 +70,18 @@ impl<'a> KnownHeaders<'a> {
     /// copy another response's headers send them twice.
     #[inline]
     pub(crate) fn of_response(headers: &'a Headers) -> Self {
-        let known = Self::of(headers);
-        Self {
-            content_length: known.content_length.deduplicated(),
-            transfer_encoding: known.transfer_encoding.deduplicated(),
-            ..known
-        }
+        let mut known = Self::of(headers);
+        known.content_length.deduplicate();
+        known.transfer_encoding.deduplicate();
+        known
     }
 
     fn connection(&mut self, value: &[u8]) {
+        // The usual value needs no search.
+        if value == b"keep-alive" {
+            self.keep_alive = true;
+            return;
+        }
         for token in value.split(|byte| *byte == b',') {
             let token = token.trim_ascii();
             self.close |= token.eq_ignore_ascii_case(b"close");

@@ -49,9 +49,9 @@ fn bad_request(reason: &'static str) -> MalformedRequest {
 pub(crate) fn parse_fast(bytes: &[u8], limits: &Limits) -> Option<(usize, Result<RequestHead, MalformedRequest>)> {
     let bytes = &bytes[..bytes.len().min(limits.head_bytes_max)];
     let first = plain_line(bytes).filter(|line| line.len() <= limits.request_line_bytes_max)?;
-    let words = std::str::from_utf8(first.strip_suffix(b" HTTP/1.1")?).ok()?;
-    let (method, target) = words.split_at(words.bytes().position(|byte| byte == b' ')?);
-    let line = RequestLine::new(method.as_bytes(), &target[1..], Version::HTTP_11).ok()?;
+    let words = first.strip_suffix(b" HTTP/1.1")?;
+    let (method, target) = words.split_at(words.iter().position(|byte| *byte == b' ')?);
+    let line = RequestLine::new(method, str::from_utf8(&target[1..]).ok()?, Version::HTTP_11).ok()?;
     let (length, headers) = Headers::of_plain_head(bytes, first.len() + 2, limits.headers_max.min(HEADERS_CAP))?;
     Some((length, line.with_headers(headers)))
 }
@@ -138,7 +138,11 @@ impl<'a> RequestLine<'a> {
 
 /// Refuses methods that aren't served. Lower-case letters are refused because some upstreams take `delete` for
 /// `DELETE`, which a rule about `DELETE` wouldn't see.
+#[inline]
 pub fn check_method(method: &Method) -> Result<(), MalformedRequest> {
+    if matches!(*method, Method::GET | Method::POST) {
+        return Ok(());
+    }
     if method == Method::CONNECT {
         return Err(reject(StatusCode::NOT_IMPLEMENTED, "CONNECT is not supported"));
     }
