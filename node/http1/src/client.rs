@@ -195,14 +195,14 @@ impl Pool {
         body: Body,
         timeouts: Timeouts,
     ) -> Result<Response, FailedAttempt> {
-        let writer = match request::write(request, body) {
-            Ok(writer) => writer,
-            Err(reason) => {
-                return Err(FailedAttempt { error: SendError::Framing(reason), is_silent: false, is_unsent: true });
-            }
-        };
-        let mut exchange = Exchange::new(self.clone(), upstream, is_watched, writer, request, timeouts);
+        let mut exchange = Exchange::new(self.clone(), upstream, is_watched, request, timeouts);
+        exchange.begin(request, body)?;
         let head = poll_fn(|cx| exchange.poll_head(cx)).await?;
-        Ok(exchange.response(&request.method, head))
+
+        let mut response = exchange.response(&request.method, head);
+        if exchange.is_open() {
+            response.body = Body::from_source(exchange);
+        }
+        Ok(response)
     }
 }

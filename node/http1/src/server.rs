@@ -632,8 +632,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Shared<IO> {
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Shared<IO> {
-    /// Defers the write of a response if the response is complete and nothing is left of its request. Returns whether
-    /// it did.
+    /// Makes a response pending if it is complete and nothing is left of its request. Returns whether it did. Unless its
+    /// write is deferred, it is written before the next head is read.
     fn queue(self: &Rc<Self>, writer: &mut MessageWriter, cx: &mut Context<'_>) -> bool {
         if !self.wire.borrow().decoder.is_done() || !writer.gather(cx) {
             return false;
@@ -642,10 +642,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin + 'static> Shared<IO> {
         if all > write_batch::MESSAGE_BYTES_MAX {
             return false;
         }
-        if !self.is_deferred.get() && !write_batch::queue(self.clone()) {
-            return false;
+        if write_batch::should_defer() && !self.is_deferred.get() {
+            if !write_batch::queue(self.clone()) {
+                return false;
+            }
+            self.is_deferred.set(true);
         }
-        self.is_deferred.set(true);
         self.pending.borrow_mut().append(std::mem::take(&mut writer.out));
         writer.finish(cx);
         waker::keep(&mut self.waker.borrow_mut(), cx);

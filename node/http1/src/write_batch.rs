@@ -4,9 +4,10 @@
 //! row, the first one wakes the receiver, which is still awake for the others.
 //!
 //! A task queues a message once it is complete, and the thread's [`run_writer`] writes it. The task is polled again
-//! only if the stream takes just a part of it or fails.
+//! only if the stream takes just a part of it or fails. At a light load there is nothing to write it with, so the task
+//! writes it itself.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -21,6 +22,10 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
 thread_local! {
     static QUEUE: Queue = Queue::default();
+    /// The messages of this round so far.
+    static MESSAGES: Cell<u32> = const { Cell::new(0) };
+    /// Whether the last round had at most one.
+    static WAS_QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
 #[derive(Default)]
@@ -59,6 +64,17 @@ impl Drop for WriteAllOnDrop {
             while write_some() {}
         }
     }
+}
+
+/// To be called whenever the thread's runtime has been parked. Without that, all messages are deferred.
+pub fn start_round() {
+    WAS_QUIET.set(MESSAGES.take() <= 1);
+}
+
+/// Counts a message. Returns whether its round is likely to have others, so that it should be queued.
+#[inline]
+pub(crate) fn should_defer() -> bool {
+    MESSAGES.replace(MESSAGES.get().saturating_add(1)) > 0 || !WAS_QUIET.get()
 }
 
 /// Queues a connection with a message to be written. False if this thread has no writer.

@@ -172,10 +172,12 @@ pub fn start(
         monitor.essential_thread(|| {
             let mut builder = Builder::new_current_thread();
             // Blocking threads parse large JSON bodies.
-            builder
-                .enable_all()
-                .max_blocking_threads(octelium_proxy::inbound::body::THREADS_MAX)
-                .on_thread_unpark(octelium_http1::clock::start_round);
+            builder.enable_all().max_blocking_threads(octelium_proxy::inbound::body::THREADS_MAX).on_thread_unpark(
+                || {
+                    octelium_http1::clock::start_round();
+                    octelium_http1::write_batch::start_round();
+                },
+            );
             let runtime = builder.build_local(LocalOptions::default())?;
             runtime.block_on(run(index, parts, sockets, opened, tunnels, &monitor))
         })

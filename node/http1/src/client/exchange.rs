@@ -21,6 +21,7 @@ use crate::limits::PoolLimits;
 use crate::message_writer::{MessageWriter, WriteError};
 use crate::pool::Pool;
 use crate::upgrade::UpgradedStream;
+use crate::write_batch;
 use octelium_http::{Body, BodyError, Headers, Interims, Request, Response, Source, TimeLimit, Timeouts};
 
 pub(super) struct Exchange {
@@ -53,7 +54,7 @@ pub(super) struct Exchange {
     timeouts: Timeouts,
     /// For the response's head, and then for each piece of its body.
     limit: TimeLimit,
-    trailers: Option<HeaderMap>,
+    trailers: Option<Box<HeaderMap>>,
 }
 
 impl Exchange {
@@ -61,7 +62,6 @@ impl Exchange {
         pool: Pool,
         upstream: SharedUpstream,
         is_watched: bool,
-        writer: MessageWriter,
         request: &Request,
         timeouts: Timeouts,
     ) -> Self {
@@ -71,7 +71,7 @@ impl Exchange {
             pool,
             timeouts,
             upstream: Some(upstream),
-            writer: Some(writer),
+            writer: None,
             may_defer: true,
             is_deferred: false,
             is_watched,
@@ -89,6 +89,13 @@ impl Exchange {
         }
     }
 
+    /// Makes the request's bytes, which are sent from the next poll on.
+    pub(super) fn begin(&mut self, request: &Request, body: Body) -> Result<(), FailedAttempt> {
+        let unsent = |reason| FailedAttempt { error: SendError::Framing(reason), is_silent: false, is_unsent: true };
+        self.writer = Some(super::request::write(request, body).map_err(unsent)?);
+        Ok(())
+    }
+
     /// Ready with the final response's head.
     pub(super) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<ResponseHead, FailedAttempt>> {
         let head = ready!(self.poll_final_head(cx));
@@ -98,8 +105,8 @@ impl Exchange {
         }))
     }
 
-    /// The response that begins with `head`.
-    pub(super) fn response(mut self, method: &Method, head: ResponseHead) -> Response {
+    /// The response that begins with `head`. If the exchange [goes on](Self::is_open), it is the body's source.
+    pub(super) fn response(&mut self, method: &Method, head: ResponseHead) -> Response {
         self.interims_to = Interims::default();
         if head.status == StatusCode::SWITCHING_PROTOCOLS {
             let upstream = self.upstream.take().and_then(Rc::into_inner);
@@ -117,6 +124,11 @@ impl Exchange {
         }
         let body = self.body(method, &head);
         Response { status: head.status, headers: head.headers, body, upgrade: None }
+    }
+
+    #[inline]
+    pub(super) fn is_open(&self) -> bool {
+        self.upstream.is_some()
     }
 
     /// Ready with the final response's head, or with an error and whether the upstream closed without a byte.
@@ -186,7 +198,7 @@ impl Exchange {
         let Some(upstream) = &self.upstream else { return Ok(()) };
         let Some(writer) = &mut self.writer else { return Ok(()) };
         let timeout = self.pool.0.limits.write_limit(self.is_call, self.has_own_deadline);
-        if std::mem::take(&mut self.may_defer) && writer.gather(cx) {
+        if std::mem::take(&mut self.may_defer) && write_batch::should_defer() && writer.gather(cx) {
             match deferred_request::queue(upstream, std::mem::take(&mut writer.out), timeout, cx) {
                 Ok(()) => {
                     self.is_deferred = true;
@@ -243,8 +255,8 @@ impl Exchange {
         }
     }
 
-    /// The response's body. If it has arrived already, the connection is free at once.
-    fn body(mut self, method: &Method, head: &ResponseHead) -> Body {
+    /// The response's body if it has arrived already, which frees the connection.
+    fn body(&mut self, method: &Method, head: &ResponseHead) -> Body {
         let announces_body = !matches!(head.body_length, BodyLength::Unspecified | BodyLength::Exact(0));
         if method == Method::HEAD || head.status == StatusCode::NOT_MODIFIED {
             // Some upstreams send the body all the same, announced or not. It must not arrive while the next request
@@ -267,7 +279,7 @@ impl Exchange {
             }
             None => {
                 self.limit = self.pool.0.limits.silence_limit(self.timeouts, &head.headers, self.has_own_deadline);
-                Body::from_source(self)
+                Body::empty()
             }
         }
     }
@@ -296,10 +308,11 @@ impl Exchange {
     /// Ends the response. The connection returns to the pool if the request has ended too and no bytes are left over.
     fn finish(&mut self) {
         let Some(upstream) = self.upstream.take() else { return };
-        let is_request_done = self.writer.take().is_none() && !self.is_deferred;
+        let is_request_done = self.writer.is_none() && !self.is_deferred;
+        self.writer = None;
         let is_free = {
             let wire = &mut upstream.borrow_mut().wire;
-            self.trailers = wire.decoder.take_trailers();
+            self.trailers = wire.decoder.take_trailers().map(Box::new);
             let is_free = self.keep && is_request_done && wire.buffer.is_empty();
             if is_free {
                 wire.decoder = Decoder::Done(None);
@@ -422,7 +435,7 @@ impl Source for Exchange {
     }
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
-        self.trailers.take()
+        self.trailers.take().map(|trailers| *trailers)
     }
 
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {

@@ -118,6 +118,27 @@ fn requests_of_one_round_leave_after_all_of_them_were_made() {
 }
 
 #[test]
+fn the_first_request_leaves_at_once_only_after_a_quiet_round() {
+    run(async {
+        let notes = Notes::default();
+        let after_quiet = ["a made", "a written", "b made", "c made", "b written", "c written"];
+        let after_busy = ["a made", "b made", "c made", "a written", "b written", "c written"];
+        for expected in [after_quiet, after_busy] {
+            write_batch::start_round();
+            for name in ["a", "b", "c"] {
+                let notes = notes.clone();
+                spawn_local(async move {
+                    notes.borrow_mut().push(format!("{name} made"));
+                    pool().send(name, &Dialer::new(name, &notes), request()).await
+                });
+            }
+            rounds().await;
+            assert_eq!(notes.take(), expected);
+        }
+    });
+}
+
+#[test]
 fn a_long_request_waits_for_nobody() {
     run(async {
         let notes = Notes::default();
