@@ -24,6 +24,7 @@ use std::{
 use aws_lc_rs::digest;
 use counter::LocalCounter;
 use counters::{Bounds, LocalCounters, WaitOutcome};
+use hashbrown::DefaultHashBuilder;
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
 use octelium_http::buffer_pool;
 
@@ -39,13 +40,19 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const PART_AFTER: Duration = Duration::from_millis(500);
 /// How many ids of counters a thread remembers.
 const RECENT_IDS: usize = 4096;
+/// Those of longer texts aren't remembered.
+const RECENT_TEXT_BYTES_MAX: usize = 256;
 
-/// A counter's local id, and its id.
-type Ids = (CounterId, CounterId);
+/// An id, with the text that it is the digest of.
+#[derive(Clone, Default)]
+struct RecentId {
+    text: Box<[u8]>,
+    id: CounterId,
+}
 
 thread_local! {
-    /// Each pair is at a place that its local id selects.
-    static RECENT: RefCell<Box<[Option<Ids>]>> = RefCell::new(vec![None; RECENT_IDS].into());
+    /// Each is at a place that the hash of its text selects.
+    static RECENT: RefCell<Box<[RecentId]>> = RefCell::new(vec![RecentId::default(); RECENT_IDS].into());
 }
 
 /// The id of a counter: a digest, so that keys of any length take the same memory.
@@ -55,26 +62,36 @@ pub struct CounterId(CounterDigest);
 impl CounterId {
     /// The counter of one key of one plugin of one Service. Another window is another counter.
     pub fn new(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
-        let local = Self::local(service_uid, plugin, key, window);
-        RECENT.with_borrow_mut(|recent| {
-            let place = &mut recent[usize::from(u16::from_be_bytes([local.0[0], local.0[1]])) % RECENT_IDS];
-            match *place {
-                Some((known, id)) if known == local => id,
-                _ => place.insert((local, Self::by_sha256(service_uid, plugin, key, window))).1,
+        static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
+        let text = Self::text(service_uid, plugin, key, window);
+
+        let id = RECENT.with_borrow_mut(|recent| {
+            if text.len() > RECENT_TEXT_BYTES_MAX {
+                return Self::by_sha256(&text);
             }
-        })
+            let known = &mut recent[HASHER.hash_one(&text) as usize % RECENT_IDS];
+            if *known.text != *text {
+                *known = RecentId { text: text[..].into(), id: Self::by_sha256(&text) };
+            }
+            known.id
+        });
+        buffer_pool::give(text);
+        id
     }
 
-    fn by_sha256(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Self {
+    fn text(service_uid: &str, plugin: &str, key: &str, window: Duration) -> Vec<u8> {
         let mut text = buffer_pool::take();
         // Each part with its length, so that different parts never make the same text.
         for part in [service_uid.as_bytes(), plugin.as_bytes(), key.as_bytes(), &window.as_nanos().to_be_bytes()] {
             text.extend_from_slice(&(part.len() as u64).to_be_bytes());
             text.extend_from_slice(part);
         }
+        text
+    }
+
+    fn by_sha256(text: &[u8]) -> Self {
         let mut id = [0; 16];
-        id.copy_from_slice(&digest::digest(&digest::SHA256, &text).as_ref()[..16]);
-        buffer_pool::give(text);
+        id.copy_from_slice(&digest::digest(&digest::SHA256, text).as_ref()[..16]);
         Self(id)
     }
 
@@ -291,20 +308,28 @@ impl Limiter {
         if rule.limit == 0 {
             return Err(SpendError::Exceeded { retry_after: rule.window });
         }
+        if let Some(result) = counters.with_known(id, |counter| self.attempt_at(counter, rule)) {
+            return result;
+        }
         let name = || Some(Box::new(name()));
         let counter = counters.counter(id, rule, &boot_time_ns, name).ok_or(SpendError::Unavailable)?;
-        if let Some(admission) = counters.take(&counter, rule, &boot_time_ns, false) {
+        self.attempt_at(&counter, rule)
+    }
+
+    fn attempt_at(&self, counter: &Arc<LocalCounter>, rule: Rule) -> Result<Attempt, SpendError> {
+        let counters = &self.counters;
+        if let Some(admission) = counters.take(counter, rule, &boot_time_ns, false) {
             return Ok(Attempt::Admitted(admission));
         }
         let since = boot_time_ns();
-        if let Some(exceeded) = counters.exceeded(&counter, rule, since) {
+        if let Some(exceeded) = counters.exceeded(counter, rule, since) {
             return Err(exceeded);
         }
-        if counters.is_cut_off() || !counters.begin_wait(&counter) {
+        if counters.is_cut_off() || !counters.begin_wait(counter) {
             counters.metrics().wait_ended(WaitOutcome::Unavailable, boot_time_ns().saturating_sub(since));
             return Err(SpendError::Unavailable);
         }
-        Ok(Attempt::Waits(Waiter { counters: Arc::clone(counters), counter, rule, since }))
+        Ok(Attempt::Waits(Waiter { counters: Arc::clone(counters), counter: counter.clone(), rule, since }))
     }
 }
 

@@ -1,8 +1,6 @@
 //! Rate limits: whose requests are counted together, whether this one may go on, and what its caller is told.
 
-use std::{
-    borrow::Cow, collections::HashMap, fmt::Write, future::poll_fn, net::IpAddr, sync::Arc, task::Poll, time::Duration,
-};
+use std::{borrow::Cow, collections::HashMap, future::poll_fn, net::IpAddr, sync::Arc, task::Poll, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use octelium_api::{
@@ -15,6 +13,7 @@ use octelium_api::{
 };
 use octelium_http::{Code, FixedResponse, Rejection};
 use octelium_policy::{EvalError, Expression, Reads, Value};
+use uuid::Uuid;
 
 use crate::{
     Answer, Call, Caller, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
@@ -157,15 +156,18 @@ impl Key {
             }
         }
         if key.is_empty() {
-            let written = match (&view.caller, self) {
-                (Some(caller), Self::User) => write!(key, "user:{}", caller.user),
-                (Some(caller), _) => write!(key, "session:{:032x}", caller.counted_session),
-                (None, _) => {
-                    let ip = view.context.request.map_or("", |request| request.ip());
-                    write!(key, "address:{}", network(ip))
+            let mut digits = Uuid::encode_buffer();
+            match (&view.caller, self) {
+                (Some(caller), Self::User) => key.extend(["user:", caller.user]),
+                (Some(caller), _) => {
+                    key.push_str("session:");
+                    key.push_str(Uuid::from_u128(caller.counted_session).simple().encode_lower(&mut digits));
                 }
-            };
-            written.expect("writing to a String can't fail");
+                (None, _) => {
+                    key.push_str("address:");
+                    key.push_str(&network(view.context.request.map_or("", |request| request.ip())));
+                }
+            }
         }
         Ok(key)
     }
@@ -304,7 +306,7 @@ impl ResponseStep for RateLimitHeaders {
         if !is_configured(LIMIT) {
             answer.response.headers.append_with(&LIMIT, |value| {
                 // Both items begin with the plugin's name.
-                value.extend(self.policy.as_bytes().iter().take_while(|byte| **byte != b';'));
+                value.extend_from_slice(self.policy.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default());
                 for (key, number) in [(b";r=", self.remaining), (b";t=", whole_seconds(self.reset))] {
                     value.extend_from_slice(key);
                     value.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
@@ -323,17 +325,17 @@ pub fn whole_seconds(time: Duration) -> u64 {
 
 /// Whose share of a node's pools a request uses: its User's, or else that of its address.
 pub fn sharer<'a>(caller: Option<Caller<'a>>, ip: &str) -> Cow<'a, str> {
-    caller.map_or_else(|| network(ip).into(), |caller| caller.user.into())
+    caller.map_or_else(|| network(ip).into_owned().into(), |caller| caller.user.into())
 }
 
 /// An IPv4 address, or the /64 of an IPv6 address, of which one subscriber has all.
-fn network(ip: &str) -> String {
-    match ip.parse() {
-        Ok(IpAddr::V6(ip)) => {
+fn network(ip: &str) -> Cow<'_, str> {
+    match ip.contains(':').then(|| ip.parse()) {
+        Some(Ok(IpAddr::V6(ip))) => {
             let [a, b, c, d, ..] = ip.segments();
-            format!("{a:x}:{b:x}:{c:x}:{d:x}::/64")
+            format!("{a:x}:{b:x}:{c:x}:{d:x}::/64").into()
         }
-        _ => ip.to_owned(),
+        _ => ip.into(),
     }
 }
 

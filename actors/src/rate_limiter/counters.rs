@@ -248,9 +248,12 @@ impl LocalCounters {
 
     /// Takes a token of a counter that this node knows. A request that gets none isn't counted as demand yet: it is when it waits.
     pub fn take_known(&self, id: CounterId, rule: Rule, clock: &impl Fn() -> u64) -> Option<Admission> {
-        let map = self.map.pin();
-        let (counter, ()) = map.get_key_value(&id)?;
-        self.take_held(&counter.0, rule, clock, false)
+        self.with_known(id, |counter| self.take_held(counter, rule, clock, false))?
+    }
+
+    /// Lends a counter that this node knows. A clone would write to memory that all workers share.
+    pub(super) fn with_known<T>(&self, id: CounterId, read: impl FnOnce(&Arc<LocalCounter>) -> T) -> Option<T> {
+        self.map.pin().get_key_value(&id).map(|(counter, ())| read(&counter.0))
     }
 
     /// The counter with this id, which is created if it is new; `None` if there are too many, or its owner has.

@@ -378,7 +378,8 @@ fn names_of_counters_differ_in_every_part() {
 fn a_remembered_name_of_a_counter_is_the_one_that_all_nodes_use() {
     let second = Duration::from_secs(1);
     for key in (0..10_000).chain(0..10_000).map(|number: u32| number.to_string()) {
-        assert_eq!(CounterId::new("uid", "plugin", &key, second), CounterId::by_sha256("uid", "plugin", &key, second));
+        let text = CounterId::text("uid", "plugin", &key, second);
+        assert_eq!(CounterId::new("uid", "plugin", &key, second), CounterId::by_sha256(&text));
     }
 }
 

@@ -71,8 +71,6 @@ pub(crate) async fn spend(
                 && let Err(refusal) = limiter.check_part(counter, rule)
             {
                 Err(refusal)
-            } else if let Some(admission) = limiter.try_spend(counter, rule) {
-                Ok(admission)
             } else {
                 let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
                 let result = match limiter.attempt(counter, rule, name) {
