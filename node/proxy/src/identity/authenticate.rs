@@ -212,15 +212,20 @@ impl TokenVerifier {
         Some(cookie)
     }
 
+    #[inline]
     fn refresh(&self, inner: &mut Inner, routes: &Routes) -> Result<(), String> {
-        if !inner.sealed.as_ref().is_some_and(|sealed| Arc::ptr_eq(sealed, &routes.keys)) {
-            // Tokens of a removed key must not stay in the cache.
-            *inner = Inner::default();
-            let keys = TokenKeys::open(&routes.keys, &self.sealing).map_err(|error| error.to_string())?;
-            inner.keys = Some(keys);
-            inner.peppers = Peppers::open(routes.keys.iter().map(|(name, key)| (name.as_str(), key)), &self.sealing);
-            inner.sealed = Some(routes.keys.clone());
-        }
+        let is_current = inner.sealed.as_ref().is_some_and(|sealed| Arc::ptr_eq(sealed, &routes.keys));
+        if is_current { Ok(()) } else { self.open_keys(inner, routes) }
+    }
+
+    #[cold]
+    fn open_keys(&self, inner: &mut Inner, routes: &Routes) -> Result<(), String> {
+        // Tokens of a removed key must not stay in the cache.
+        *inner = Inner::default();
+        let keys = TokenKeys::open(&routes.keys, &self.sealing).map_err(|error| error.to_string())?;
+        inner.keys = Some(keys);
+        inner.peppers = Peppers::open(routes.keys.iter().map(|(name, key)| (name.as_str(), key)), &self.sealing);
+        inner.sealed = Some(routes.keys.clone());
         Ok(())
     }
 
@@ -295,6 +300,7 @@ pub fn identify(
         return certificate::check_site(&exchange.request);
     }
     let mut is_cookie = false;
+    let mut is_in_authorization = false;
     let found = match &request.peer.tunnel {
         Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
         None => shown(&request.headers, Sources::of(request, routes)).and_then(|shown| match shown {
@@ -303,7 +309,11 @@ pub fn identify(
                     let session = verifier.bearer.get(&text, providers, &sessions.issuers(), now_unix);
                     session.map(with_its_token).ok_or_else(String::new)
                 }
-                None => of_token(&text, routes, sessions, verifier, now_unix, &mut exchange.outcome),
+                None => {
+                    let header = request.headers.get("authorization");
+                    is_in_authorization = header.is_some_and(|value| value.ends_with(text.as_bytes()));
+                    of_token(&text, routes, sessions, verifier, now_unix, &mut exchange.outcome)
+                }
             },
             Shown::Cookie(text) => {
                 is_cookie = true;
@@ -312,7 +322,12 @@ pub fn identify(
         }),
     };
     let found = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
-    accept(exchange, found, is_cookie, sessions, now_unix)
+    accept(exchange, found, is_cookie, sessions, now_unix)?;
+    // The search for credentials would have to look the token up again.
+    if is_in_authorization {
+        exchange.request.headers.remove("authorization");
+    }
+    Ok(())
 }
 
 /// The Session of the connection's certificate; `None` if the request's own credential decides. A key that isn't meant for the
@@ -504,6 +519,10 @@ fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, St
         return Err("several Authorization headers".to_owned());
     }
     let value = text(value).ok_or_else(|| "the Authorization header is not text".to_owned())?;
+    // The usual form needs no search.
+    if let Some(value) = value.strip_prefix("Bearer ").filter(|value| !value.is_empty()) {
+        return token(value);
+    }
     let found = match value.split_once(' ') {
         Some((scheme, value)) if is_token_scheme(scheme.as_bytes()) && !value.is_empty() => return token(value),
         // A page could send a browser to a URL with somebody else's token in it.
