@@ -15,7 +15,7 @@ use octelium_actors::{
 };
 use octelium_api::user::Approval;
 use octelium_http::{Body, Headers, Request, Response, memory::Pressure};
-use octelium_http1::{Handler, MalformedRequest};
+use octelium_http1::{Handler, MalformedRequest, clock};
 use octelium_plugins::{Plugin, Selected};
 use octelium_policy::Reads;
 use tokio::time::Instant;
@@ -235,7 +235,7 @@ fn body_deadline(exchange: &Exchange, response: &Response, of_request: Option<In
     // The playground's streams last as long as their calls.
     let is_own =
         exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
-    if is_own { Some(Instant::now() + BUILT_IN_TIMEOUT) } else { of_request }
+    if is_own { Some(clock::now() + BUILT_IN_TIMEOUT) } else { of_request }
 }
 
 /// Sets the cookies of the log-in and of session persistence, or the headers that stand in for them.

@@ -9,7 +9,6 @@ use super::{
     decision::approval,
     exchange::{Exchange, Request},
     grpc::connect,
-    hex,
     identity::{authenticate, browser},
     plugins,
     protocol::Protocol,
@@ -158,7 +157,7 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     let mut response = Response::new(rejection.code.status());
     let headers = &mut response.headers;
     headers.append_own(&ERROR, rejection.code.text());
-    let id = [exchange.request.id.0, exchange.request.id.1].map(hex::digits);
+    let id = exchange.request.id.digits();
     headers.append_own(&DECISION, id.as_flattened());
     if matches!(rejection.code.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
         && rejection.code != Code::OriginDenied

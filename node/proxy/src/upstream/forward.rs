@@ -70,6 +70,9 @@ const CDN_LOOP: HeaderName = HeaderName::from_static("cdn-loop");
 
 /// Whether this Service has forwarded the request before. Such a request would be forwarded forever.
 pub fn is_loop(headers: &Headers, route: &Route) -> bool {
+    if !headers.contains_key("cdn-loop") {
+        return false;
+    }
     let is_ours = |name: &[u8]| name.trim_ascii().strip_prefix(b"octelium-") == Some(route.uid.as_bytes());
     let passes = headers.get_all("cdn-loop").flat_map(|line| line.split(|byte| *byte == b','));
     // A route has several backends, and one of them may pass a request on to another.

@@ -169,10 +169,12 @@ fn decimal(value: &mut Vec<u8>, number: u16) {
 
 /// Writes the host in `Forwarded`. With a colon it isn't a token, and needs quotes.
 fn forwarded_host(value: &mut Vec<u8>, host: &str, port: Option<u16>) {
-    let quote: &[u8] = if port.is_some() || host.contains(':') { b"\"" } else { b"" };
-    value.extend_from_slice(quote);
+    if port.is_none() && !host.as_bytes().contains(&b':') {
+        return value.extend_from_slice(host.as_bytes());
+    }
+    value.push(b'"');
     authority(value, host, port);
-    value.extend_from_slice(quote);
+    value.push(b'"');
 }
 
 /// What is the same for all callers.

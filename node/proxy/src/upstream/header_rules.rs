@@ -311,7 +311,7 @@ pub fn response(exchange: &Exchange, response: &mut Response) {
     if let Some(rules) = &config.headers {
         let Response { status, headers, .. } = response;
         apply(&rules.response, &exchange.outcome.headers.values().response, exchange, Some(*status), headers);
-        if exchange.outcome.rejection.is_some() {
+        if exchange.outcome.rejection.is_some() && headers.get_one("cache-control") != Some(b"no-store") {
             // The rules may allow to cache the upstream's responses, but a refusal by the gateway must not be cached.
             headers.remove("cache-control");
             headers.append_own(&header::CACHE_CONTROL, "no-store");

@@ -120,9 +120,17 @@ fn with_hyphens(name: &[u8], matches: impl FnOnce(&[u8], bool) -> bool) -> bool 
 }
 
 /// Removes what `Connection` names (RFC 9110 §7.6.1), before anything decides by it.
+#[inline]
 pub(crate) fn remove_connection_options(headers: &mut Headers) {
+    if headers.contains_key("connection") {
+        remove_named(headers);
+    }
+}
+
+#[inline(never)]
+fn remove_named(headers: &mut Headers) {
     // The usual values name no header.
-    let is_plain = |value: &[u8]| value.eq_ignore_ascii_case(b"keep-alive") || value.eq_ignore_ascii_case(b"close");
+    let is_plain = |value: &[u8]| matches!(value, b"keep-alive" | b"Keep-Alive" | b"close");
     if headers.get_all("connection").all(is_plain) {
         return;
     }

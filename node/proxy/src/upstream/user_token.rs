@@ -169,7 +169,7 @@ pub(crate) fn demanded_scopes(response: &Response) -> Option<String> {
 
 /// Where the caller connects their account, if that is what the refusal asks for.
 pub(crate) fn link(rejection: &Rejection) -> Option<&str> {
-    rejection.cause.rsplit(' ').next().filter(|_| rejection.code == Code::ConnectionRequired)
+    (rejection.code == Code::ConnectionRequired).then(|| rejection.cause.rsplit(' ').next())?
 }
 
 /// Writes the body of that refusal for a plain HTTP caller. A link has no character but `&` that must be escaped.

@@ -26,6 +26,7 @@ pub fn choose(request: &mut Request, version: Version, allows_hints: bool) {
         103 => version == Version::HTTP_2 && allows_hints,
         _ if version == Version::HTTP_2 => true,
         // draft-wright-http-progress
+        102 if !headers.contains_key("prefer") => false,
         102 => headers.get_all("prefer").flat_map(|line| line.split(|byte| *byte == b',')).any(is_processing),
         // draft-ietf-httpbis-resumable-upload
         _ => headers.contains_key("upload-complete") || headers.contains_key("upload-draft-interop-version"),
