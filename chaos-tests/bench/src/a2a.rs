@@ -21,10 +21,10 @@ use crate::{
     upstream,
 };
 
-const STATE: &str = "TASK_STATE_INPUT_REQUIRED";
+pub const STATE: &str = "TASK_STATE_INPUT_REQUIRED";
 const UUID: &str = "6cb6341a-80c2-4f96-8e8f-c39baf6e36d9";
 /// How the agent's own UUIDs begin.
-const RAW: &str = "7ed6a908-3421-4b19-8371";
+pub const RAW: &str = "7ed6a908-3421-4b19-8371";
 
 /// Prints the table to standard output.
 pub async fn run(options: &Options) -> Result<()> {
@@ -67,7 +67,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 /// A `SendMessage` of 1 KiB. `message` has its IDs.
-fn request(service: &str, key: &str, mut message: Value) -> String {
+pub fn request(service: &str, key: &str, mut message: Value) -> String {
     message["messageId"] = UUID.into();
     message["role"] = "ROLE_USER".into();
     message["parts"] = json!([{ "text": "Book a trip to Rome. ".repeat(38) }]);
@@ -80,7 +80,7 @@ fn request(service: &str, key: &str, mut message: Value) -> String {
     post(&format!("{service}.{DOMAIN}"), "/", &headers, &body.to_string())
 }
 
-async fn serve(mut stream: TcpStream) -> Result<()> {
+pub async fn serve(mut stream: TcpStream) -> Result<()> {
     let mut received = Vec::new();
     while stream.read_buf(&mut received).await? > 0 {
         let mut headers = [httparse::EMPTY_HEADER; 64];

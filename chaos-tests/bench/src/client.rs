@@ -116,6 +116,15 @@ impl Connection {
         Ok(())
     }
 
+    /// Sends bytes over an upgraded connection, and reads until `end` has arrived.
+    pub async fn write_and_await(&mut self, bytes: &[u8], end: &str) -> Result<()> {
+        self.write(bytes).await?;
+        while !String::from_utf8_lossy(&self.received).contains(end) {
+            self.read().await.with_context(|| self.received.escape_ascii().to_string())?;
+        }
+        Ok(())
+    }
+
     /// Waits until the other side closes it.
     pub async fn end(&mut self) {
         while self.read().await.is_ok() {}

@@ -134,6 +134,33 @@ impl Node {
         has_log: bool,
         flags: &[&str],
     ) -> Result<Self> {
+        let mut node = Self::spawn([file, cli], directory, has_log, flags).await?;
+        let file = directory.join("resources.yaml");
+        fs::write(&file, include_str!("resources.yaml").replace("UPSTREAM", &upstream.to_string()))?;
+        node.ctl(&["apply", &file.display().to_string()])?;
+
+        let credential = node.ctl(&["create", "credential", "--rotate", "caller-oauth2", "-o", "json"])?;
+        let credential: serde_json::Value = serde_json::from_str(&credential)?;
+        let member = |name: &str| {
+            credential["oauth2Credentials"][name].as_str().map(str::to_owned).context("no OAuth2 credential")
+        };
+        node.token = token(node.address, &member("clientID")?, &member("clientSecret")?).await?;
+        Ok(node)
+    }
+
+    /// Starts another node of its cluster, with an access log. Only the first node can run octeliumctl.
+    pub async fn add_node(&self, directory: &Path, flags: &[&str]) -> Result<Self> {
+        let file = program("octelium-node")?;
+        let created =
+            Command::new(&file).args(["token", "create", "--data-dir"]).arg(&self.administrator.data).output()?;
+        ensure!(created.status.success(), "token create: {}", String::from_utf8_lossy(&created.stderr));
+
+        let flags = [flags, &["--join", str::from_utf8(&created.stdout)?.trim()]].concat();
+        let node = Self::spawn([&file, &self.administrator.program], directory, true, &flags).await?;
+        Ok(Self { token: self.token.clone(), ..node })
+    }
+
+    async fn spawn([file, cli]: [&str; 2], directory: &Path, has_log: bool, flags: &[&str]) -> Result<Self> {
         fs::create_dir_all(directory)?;
         let (address, tls_address) = (free()?, free()?);
         let log = if has_log { directory.join("access.log").display().to_string() } else { "off".into() };
@@ -149,16 +176,7 @@ impl Node {
         fs::create_dir_all(&home)?;
         let administrator =
             Administrator { program: cli.to_owned(), home: home.display().to_string(), tls_address, data };
-        let file = directory.join("resources.yaml");
-        fs::write(&file, include_str!("resources.yaml").replace("UPSTREAM", &upstream.to_string()))?;
-        administrator.ctl(&["apply", &file.display().to_string()])?;
-        let credential = administrator.ctl(&["create", "credential", "--rotate", "caller-oauth2", "-o", "json"])?;
-        let credential: serde_json::Value = serde_json::from_str(&credential)?;
-        let member = |name: &str| {
-            credential["oauth2Credentials"][name].as_str().map(str::to_owned).context("no OAuth2 credential")
-        };
-        let token = token(address, &member("clientID")?, &member("clientSecret")?).await?;
-        Ok(Self { address, token, process: Rc::new(process), arguments, administrator })
+        Ok(Self { address, token: String::new(), process: Rc::new(process), arguments, administrator })
     }
 
     /// Ends it as a crash does, and starts it again.

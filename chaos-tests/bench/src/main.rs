@@ -50,9 +50,12 @@ struct Options {
     /// Length of a window in milliseconds
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(50..))]
     window_ms: u64,
-    /// Instead of the table: every kind of traffic for so many minutes, and what must hold of the node meanwhile
+    /// Instead of the table: every kind of traffic for so many minutes, and what must hold of three nodes meanwhile
     #[arg(long, group = "mode", value_name = "MINUTES")]
     soak: Option<f64>,
+    /// For --soak: the rate of its callers, except those that fill the nodes' stores
+    #[arg(long, value_name = "PERCENT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..))]
+    pace: u32,
     /// Instead of the table: floods, while honest callers go on; with a text only those whose name begins with it
     #[arg(long, group = "mode", value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
     floods: Option<String>,
@@ -151,7 +154,7 @@ fn pin(is_isolated: bool) -> Result<()> {
 async fn run(options: &Options) -> Result<()> {
     match (&options.floods, options.soak, &options.llm) {
         (Some(only), ..) => floods::run(Duration::from_secs_f64(options.seconds), only).await,
-        (_, Some(minutes), _) => soak::run(Duration::from_secs_f64(minutes * 60.0)).await,
+        (_, Some(minutes), _) => soak::run(Duration::from_secs_f64(minutes * 60.0), options.pace).await,
         (.., Some(parts)) => llm::run(parts, options).await,
         _ if options.mcp => mcp::run(options).await,
         _ if options.a2a => a2a::run(options).await,

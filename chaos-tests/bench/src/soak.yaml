@@ -134,14 +134,9 @@ spec:
   upstream: http://UPSTREAM
   allow: {groups: [dev]}
   config: {http: {openapi: {fromConfig: shop}}}
-  authorization:
-    inlinePolicies:
-    - spec:
-        rules:
-        - {effect: ALLOW, mark: untrusted, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.http.path == "/reviews"'}}
-        - effect: ALLOW
-          approval: {group: approvers, expiresIn: 1m}
-          condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.http.method == "POST" && "untrusted" in ctx.session.status.marks'}
+  require:
+  - {when: ctx.request.http.path == "/reviews", mark: untrusted}
+  - {writes: true, marked: [untrusted], approval: {group: approvers, expiresIn: 1m}}
 ---
 kind: Service
 metadata: {name: shop-tools}
@@ -182,6 +177,64 @@ spec: {type: WORKLOAD}
 kind: Budget
 metadata: {name: payments}
 spec: {for: {team: payments}, every: MONTH, total: "1000", perUser: "1000", isCeiling: true}
+---
+kind: Service
+metadata: {name: edited}
+spec:
+  upstream: http://UPSTREAM
+  allow: {groups: [dev]}
+  require: [{readOnly: true}]
+  replace: [{from: xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx, to: "y", contentTypes: [text/plain]}]
+  expires: 10m
+---
+# Only the grants of keys admit to it.
+kind: Service
+metadata: {name: metered}
+spec:
+  mode: LLM
+  isPublic: true
+  config:
+    llm:
+      dialect: LITELLM
+      models:
+      - {name: fast, targets: [{config: openai, model: small, price: {input: "1", output: "2"}}]}
+      - {name: smart, targets: [{config: openai, model: large, price: {input: "10", output: "20"}}]}
+      providers: [{type: OPENAI, url: "http://MODELS", fromSecret: provider-key}]
+---
+kind: Service
+metadata: {name: seats}
+spec:
+  allow: {groups: [dev]}
+  config:
+    llm:
+      models: [{name: fast, targets: [{config: openai, model: small, price: {input: "1", output: "2"}}]}]
+      providers: [{type: OPENAI, url: "http://MODELS", fromCaller: true}]
+---
+kind: Service
+metadata: {name: voice}
+spec:
+  allow: {groups: [dev]}
+  config:
+    llm:
+      passThrough: [REALTIME]
+      models: [{name: voice, targets: [{config: openai, model: speaking, price: {input: "1", output: "2"}}]}]
+      providers: [{type: OPENAI, url: "http://VOICE", fromSecret: provider-key}]
+---
+kind: Budget
+metadata: {name: voice}
+spec: {for: {user: caller}, models: [voice], every: MONTH, total: "1000"}
+---
+kind: Service
+metadata: {name: agent}
+spec: {upstream: "http://AGENT", allow: {groups: [dev, approvers]}, config: {http: {a2a: {}}}}
+---
+kind: Service
+metadata: {name: git}
+spec:
+  egress: [git.test]
+  upstream: http://GIT
+  allow: {groups: [dev]}
+  require: [{writes: true, approval: {group: approvers}}]
 ---
 kind: Notifier
 metadata: {name: alerts}

@@ -189,6 +189,11 @@ impl Client {
         Ok(Self { user, cluster: node.administrator().cluster(), token: token.to_owned() })
     }
 
+    /// The same at another node of the cluster.
+    pub fn at(&self, node: &Node) -> Self {
+        Self { cluster: node.administrator().cluster(), ..self.clone() }
+    }
+
     fn start(&self) -> Result<Process> {
         self.start_in("mem", &[])
     }

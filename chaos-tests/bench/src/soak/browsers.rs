@@ -17,10 +17,10 @@ const PORTAL: [&str; 5] = ["/", "/sessions", "/usage", "/keys", "/authenticators
 const CONSOLE: [&str; 8] = ["", "/services", "/traffic", "/why", "/models", "/people", "/cluster", "/changes"];
 
 pub fn start(callers: &mut Callers) {
-    callers.add("browsers: from log-in to log-out", 1000, async |caller| {
-        let mut browser = Browser::new(caller.soak.target());
+    callers.add("browsers: from log-in to log-out", 1500, async |caller| {
+        let mut browser = Browser::new(caller.member().plain());
         let outcome = visit(caller, &mut browser).await;
-        caller.soak.owe(browser.requests_to_services);
+        caller.member().owe(browser.requests_to_services);
         outcome
     });
 }

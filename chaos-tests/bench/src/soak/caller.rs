@@ -1,6 +1,7 @@
-//! A caller repeats one round of requests, with a pause after each, and checks every response.
+//! A caller repeats one round of requests, each time at the next node, and checks every response.
 
 use std::{
+    cell::Cell,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -8,11 +9,14 @@ use std::{
 use anyhow::{Result, anyhow};
 use tokio::{
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{sleep_until, timeout},
 };
 
-use super::Soak;
-use crate::client::{Connection, Response};
+use super::{NODES, Soak, member::Member};
+use crate::{
+    client::{Connection, Response, Target},
+    gateways::DOMAIN,
+};
 
 /// For one round. It only keeps a hang from going unnoticed.
 const PATIENCE: Duration = Duration::from_secs(180);
@@ -25,29 +29,69 @@ pub struct Rounds {
     pub failed: u64,
 }
 
+/// A connection that stays open between rounds, so that whatever it accumulates shows.
+#[derive(Default)]
+pub struct Kept(Cell<Option<Connection>>);
+
+impl Kept {
+    pub async fn exchange(&self, target: &Target, host: &str, request: &str) -> Result<Response> {
+        let mut connection = match self.0.take() {
+            Some(connection) => connection,
+            None => target.connect_to(host).await?,
+        };
+        let response = connection.exchange(request).await?;
+        if response.headers("connection").all(|value| value != "close") {
+            self.0.set(Some(connection));
+        }
+        Ok(response)
+    }
+
+    pub fn close(&self) {
+        self.0.set(None);
+    }
+}
+
 pub struct Callers {
     soak: Rc<Soak>,
+    until: Instant,
+    pace_percent: u32,
     tasks: JoinSet<()>,
 }
 
 impl Callers {
-    pub fn new(soak: &Rc<Soak>) -> Self {
-        Self { soak: soak.clone(), tasks: JoinSet::new() }
+    pub fn new(soak: &Rc<Soak>, until: Instant, pace_percent: u32) -> Self {
+        Self { soak: soak.clone(), until, pace_percent, tasks: JoinSet::new() }
     }
 
+    /// At the full pace, its rounds begin at least `period_millis` apart.
     pub fn add(
         &mut self,
         kind: &'static str,
-        pause_millis: u64,
+        period_millis: u64,
         round: impl AsyncFn(&mut Caller) -> Result<()> + 'static,
     ) {
-        let mut caller = Caller { soak: self.soak.clone(), round: 0, kept: None };
+        self.add_filling(kind, period_millis * 100 / u64::from(self.pace_percent), round);
+    }
+
+    /// The same at any pace, for a caller that must fill a store before growth is judged.
+    pub fn add_filling(
+        &mut self,
+        kind: &'static str,
+        period_millis: u64,
+        round: impl AsyncFn(&mut Caller) -> Result<()> + 'static,
+    ) {
+        let mut caller = Caller { soak: self.soak.clone(), round: 0, node: 0, kept: Default::default() };
+        let number = self.tasks.len();
+        let until = self.until;
         self.soak.rounds.borrow_mut().entry(kind).or_default();
+
         self.tasks.spawn_local(async move {
-            while Instant::now() < caller.soak.until {
+            while Instant::now() < until {
+                let next = Instant::now() + Duration::from_millis(period_millis);
+                caller.node = (number + caller.round) % NODES;
                 let outcome = timeout(PATIENCE, Box::pin(round(&mut caller))).await;
                 caller.note(kind, outcome.unwrap_or_else(|_| Err(anyhow!("it hangs"))));
-                sleep(Duration::from_millis(pause_millis)).await;
+                sleep_until(next.min(until).into()).await;
             }
         });
     }
@@ -61,21 +105,25 @@ pub struct Caller {
     pub soak: Rc<Soak>,
     /// Counts from 0.
     pub round: usize,
-    /// It stays open between rounds, so that whatever a connection accumulates shows.
-    kept: Option<Connection>,
+    /// The index of the member that it calls.
+    pub node: usize,
+    kept: [Kept; NODES],
 }
 
 impl Caller {
+    pub fn member(&self) -> &Member {
+        &self.soak.members[self.node]
+    }
+
+    /// Continues its round at the next node, as behind a load balancer.
+    pub fn move_on(&mut self) {
+        self.node = (self.node + 1) % NODES;
+    }
+
     /// Sends a request on the caller's lasting connection.
     pub async fn send(&mut self, request: &str) -> Result<Response> {
-        let mut connection = match self.kept.take() {
-            Some(connection) => connection,
-            None => self.soak.target().connect().await?,
-        };
-        self.soak.owe(1);
-        let response = connection.exchange(request).await?;
-        self.kept = response.headers("connection").all(|value| value != "close").then_some(connection);
-        Ok(response)
+        self.member().owe(1);
+        self.kept[self.node].exchange(&self.member().plain(), DOMAIN, request).await
     }
 
     /// The same, if the response must have this status, and this text in its body.
@@ -85,8 +133,8 @@ impl Caller {
 
     /// A new connection, for one request.
     pub async fn connect(&self) -> Result<Connection> {
-        let connection = self.soak.target().connect().await?;
-        self.soak.owe(1);
+        let connection = self.member().plain().connect().await?;
+        self.member().owe(1);
         Ok(connection)
     }
 
@@ -98,7 +146,8 @@ impl Caller {
             Err(error) => {
                 rounds.failed += 1;
                 if rounds.failed <= PRINTED_MAX {
-                    println!("FAILED: {kind}, round {}: {error:#}", self.round);
+                    let now = jiff::Timestamp::now();
+                    println!("{now:.3} FAILED: {kind}, round {} at {}: {error:#}", self.round, self.member().name);
                 }
             }
         }

@@ -7,16 +7,14 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
-    Soak,
     caller::{Caller, Callers},
     models::converse,
 };
-use crate::{client::post, gateways::DOMAIN};
 
 pub const AUTH: &str = "octelium.api.main.auth.v1.MainService";
 pub const CONTROL: &str = "octelium.control.v1.ControlService";
 pub const USER: &str = "octelium.api.main.user.v1.MainService";
-const CORE: &str = "octelium.api.main.core.v1.MainService";
+pub const CORE: &str = "octelium.api.main.core.v1.MainService";
 
 /// A method, its request, and a part of its response. `CALL` stands for the ID of a call to a model.
 const REPORTS: [[&str; 3]; 12] = [
@@ -35,26 +33,15 @@ const REPORTS: [[&str; 3]; 12] = [
 ];
 
 pub fn start(callers: &mut Callers) {
-    // This fills the history's 5,000 revisions and the 10,000 remembered IDs of changes within half an hour.
-    callers.add("control: changes of a Service", 120, async |caller| {
-        change(caller, &caller.soak.node.token.clone(), "changing").await
+    // This fills the history's 5,000 revisions within half an hour.
+    callers.add_filling("control: changes of a Service", 280, async |caller| {
+        change(caller, &caller.soak.token.clone(), "changing").await
     });
     callers.add("control: changes by a team's owner", 2000, async |caller| {
         change(caller, &caller.soak.team_key.clone(), "changing.payments").await
     });
-    callers.add("control: searches and reports", 10_000, report);
+    callers.add("control: searches and reports", 16_000, report);
     callers.add("control: a Notifier delivers", 10_000, notified);
-}
-
-impl Soak {
-    /// Calls a method on a new connection. Without a token, the call is anonymous.
-    pub(super) async fn call(&self, token: Option<&str>, [service, method]: [&str; 2], body: &Value) -> Result<Value> {
-        let authorization = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-        let (host, headers) = (format!("octelium-api.{DOMAIN}"), authorization + "Content-Type: application/json");
-        let request = post(&host, &format!("/{service}/{method}"), &headers, &body.to_string());
-        let response = self.secure.connect_to(&host).await?.exchange(&request).await?;
-        Ok(serde_json::from_str(&response.expect(200, "").context(method.to_owned())?.body)?)
-    }
 }
 
 /// The string at a JSON pointer.
@@ -68,7 +55,7 @@ async fn change(caller: &mut Caller, token: &str, name: &str) -> Result<()> {
     let spec = json!({ "mode": "HTTP", "isPublic": true, "isAnonymous": true, "config": config });
     let service = json!({ "kind": "Service", "metadata": { "name": name }, "spec": spec });
     let request = json!({ "requestID": format!("{name}-{}", caller.round), "changes": [{ "put": service }] });
-    caller.soak.call(Some(token), [CONTROL, "Apply"], &request).await?;
+    caller.member().call(Some(token), [CONTROL, "Apply"], &request).await?;
     caller.expect(&caller.soak.get(name, ""), 200, &text).await.map(drop)
 }
 
@@ -78,7 +65,7 @@ async fn report(caller: &mut Caller) -> Result<()> {
     sleep(Duration::from_secs(6)).await;
     for [method, request, part] in REPORTS {
         let request = serde_json::from_str(&request.replace("CALL", &id))?;
-        let response = caller.soak.call(Some(&caller.soak.node.token), [CONTROL, method], &request).await?.to_string();
+        let response = caller.member().call(Some(&caller.soak.token), [CONTROL, method], &request).await?.to_string();
         ensure!(response.contains(part), "{method} of {request} lacks `{part}`: {response:.2000}");
     }
     Ok(())
@@ -86,9 +73,9 @@ async fn report(caller: &mut Caller) -> Result<()> {
 
 /// The events are the failing upstream and the approvals that nobody decides.
 async fn notified(caller: &mut Caller) -> Result<()> {
-    let (token, name) = (Some(caller.soak.node.token.as_str()), json!({ "name": "alerts" }));
+    let (token, name) = (Some(caller.soak.token.as_str()), json!({ "name": "alerts" }));
     loop {
-        let status = caller.soak.call(token, [CORE, "GetNotifier"], &name).await?["status"].take();
+        let status = caller.member().call(token, [CORE, "GetNotifier"], &name).await?["status"].take();
         ensure!(status["lastError"].is_null(), "its status is {status}");
         if status["lastDeliveryAt"].is_string() {
             return Ok(());

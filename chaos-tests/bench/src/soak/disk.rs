@@ -22,9 +22,9 @@ enum Bound {
 
 /// A file counts for the first of these that has it.
 const PARTS: [(&str, Bound); 8] = [
-    ("records", Bound::Limit("--records-bytes-max", 8 * MIB)),
+    ("records", Bound::Limit("--records-bytes-max", 2 * MIB)),
     ("conversations", Bound::Limit("--conversation-bytes-max", 2 * MIB)),
-    ("content", Bound::Limit("--kept-content-bytes-max", 2 * MIB)),
+    ("content", Bound::Limit("--kept-content-bytes-max", MIB)),
     ("raft/snapshot", Bound::Growth(2 * MIB)),
     // The log is freed in segments of this size.
     ("raft/log", Bound::Growth(16 * MIB)),
@@ -48,7 +48,6 @@ type Sizes = [u64; PARTS.len()];
 
 pub struct Disk {
     data: PathBuf,
-    archive: PathBuf,
     latest: Sizes,
     /// In each half of the run.
     peaks: [Sizes; 2],
@@ -56,8 +55,7 @@ pub struct Disk {
 
 impl Disk {
     pub fn new(directory: &Path) -> Self {
-        let (data, archive) = (directory.join("data"), directory.join("archive"));
-        Self { data, archive, latest: Sizes::default(), peaks: Default::default() }
+        Self { data: directory.join("data"), latest: Sizes::default(), peaks: Default::default() }
     }
 
     pub fn sample(&mut self, is_second_half: bool) {
@@ -93,13 +91,16 @@ impl Disk {
                 faults.push(format!("{name} didn't fill in the first half"));
             }
         }
-        let [made, refused] = ["backups", "refused"].map(|name| files(&self.archive.join(name)).len());
-        // A new one is written before the oldest is deleted.
-        if made == 0 || made > BACKUPS_KEPT + 1 || refused > 0 {
-            faults.push(format!("the archive has {made} backups, and {refused} that were refused"));
-        }
         faults
     }
+}
+
+pub fn judge_archive(archive: &Path) -> Option<String> {
+    let made = files(&archive.join("backups")).len();
+    let refused = files(&archive.join("refused")).len();
+    // A new one is written before the oldest is deleted.
+    let is_wrong = made == 0 || made > BACKUPS_KEPT + 1 || refused > 0;
+    is_wrong.then(|| format!("the archive has {made} backups, and {refused} that were refused"))
 }
 
 impl fmt::Display for Disk {

@@ -23,14 +23,15 @@ pub fn start(callers: &mut Callers) {
         callers.add("HTTP/1.1: keep-alive", 40, keep_alive);
     }
     callers.add("HTTP/1.1: a connection for each request", 30, one_each);
-    callers.add("HTTP/1.1: a slow head", 10, slow);
+    callers.add("HTTP/1.1: a slow head", 1000, slow);
     callers.add("HTTP/1.1: leaving before the response", 100, leaving);
     callers.add("HTTP/1.1: a failing upstream", 100, failing);
-    callers.add("HTTP/2: 200 requests on a connection", 100, http2);
+    callers.add("HTTP/2: 200 requests on a connection", 3000, http2);
     callers.add("WebSocket: 10 messages", 200, websocket);
     callers.add("TLS: 10 requests on a connection", 500, secure);
     callers.add("plugins: the cache, Lua and rate limits", 200, cached);
     callers.add("OpenAPI: a valid and an invalid request", 500, validated);
+    callers.add("responses: edited, and a write refused", 500, edited);
 }
 
 async fn keep_alive(caller: &mut Caller) -> Result<()> {
@@ -66,7 +67,7 @@ async fn failing(caller: &mut Caller) -> Result<()> {
 }
 
 async fn http2(caller: &mut Caller) -> Result<()> {
-    let stream = TcpStream::connect(caller.soak.node.address).await?;
+    let stream = TcpStream::connect(caller.member().node.address).await?;
     stream.set_nodelay(true)?;
     let (mut client, connection) = h2::client::handshake(stream).await?;
     let connection = spawn_local(connection);
@@ -75,9 +76,9 @@ async fn http2(caller: &mut Caller) -> Result<()> {
         for _ in 0..8 {
             client = client.ready().await?;
             let request = http::Request::get(format!("http://guarded.{DOMAIN}/api/users"))
-                .header("authorization", format!("Bearer {}", caller.soak.node.token))
+                .header("authorization", format!("Bearer {}", caller.soak.token))
                 .body(())?;
-            caller.soak.owe(1);
+            caller.member().owe(1);
             responses.push(client.send_request(request, true)?.0);
         }
         for response in responses {
@@ -108,9 +109,9 @@ async fn websocket(caller: &mut Caller) -> Result<()> {
 }
 
 async fn secure(caller: &mut Caller) -> Result<()> {
-    let mut connection = caller.soak.secure.connect_to(&format!("guarded.{DOMAIN}")).await?;
+    let mut connection = caller.member().secure.connect_to(&format!("guarded.{DOMAIN}")).await?;
     for _ in 0..10 {
-        caller.soak.owe(1);
+        caller.member().owe(1);
         connection.exchange(&caller.soak.get("guarded", "")).await?.expect(200, FILLER)?;
     }
     Ok(())
@@ -132,4 +133,13 @@ async fn validated(caller: &mut Caller) -> Result<()> {
         caller.expect(&request("shop", "/issues", &caller.soak.key, body), status, text).await?;
     }
     Ok(())
+}
+
+/// The body is so long that matches span its pieces.
+async fn edited(caller: &mut Caller) -> Result<()> {
+    let page = caller.soak.get("edited", "").replace("/api/users", "/bytes/70000");
+    let response = caller.expect(&page, 200, "").await?;
+    ensure!(response.body == "y".repeat(1000), "the text wasn't replaced: {response}");
+    ensure!(response.headers("cache-control").any(|value| value.contains("max-age=600")), "no expiry: {response}");
+    caller.expect(&request("edited", "/", &caller.soak.key, "{}"), 403, "").await.map(drop)
 }

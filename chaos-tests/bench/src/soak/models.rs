@@ -4,8 +4,14 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::caller::{Caller, Callers};
-use crate::llm::chat::{self, Chat, Pace};
+use super::{
+    NODES,
+    caller::{Caller, Callers},
+};
+use crate::llm::{
+    chat::{self, Chat, Pace},
+    provider,
+};
 
 pub fn start(callers: &mut Callers) {
     callers.add("models: whole", 100, async |caller| ask(caller, "fast", Pace::Whole).await);
@@ -14,8 +20,11 @@ pub fn start(callers: &mut Callers) {
     callers.add("models: aborted", 300, abort);
     callers.add("models: refused by a budget", 500, overspend);
     callers.add("models: a guard denies, then redacts", 300, guarded);
+    callers.add("models: Ollama's API", 400, ollama);
+    callers.add("models: the caller's own account", 1000, own_account);
     for _ in 0..3 {
-        callers.add("models: a team's stored conversation", 3000, async |caller| converse(caller).await.map(drop));
+        callers
+            .add_filling("models: a team's stored conversation", 6000, async |caller| converse(caller).await.map(drop));
     }
 }
 
@@ -34,9 +43,26 @@ async fn ask(caller: &mut Caller, model: &str, pace: Pace) -> Result<()> {
     Ok(())
 }
 
+async fn ollama(caller: &mut Caller) -> Result<()> {
+    let pace = in_turn(caller);
+    for model in ["fast", "translated"] {
+        let messages = json!([{ "role": "user", "content": pace.word() }]);
+        let body = json!({ "model": model, "messages": messages, "stream": pace == Pace::Streamed });
+        let request = super::request("ai", "/api/chat", &caller.soak.key, &body.to_string());
+        caller.expect(&request, 200, "piece19").await?.expect(200, r#""done":true"#)?;
+    }
+    Ok(())
+}
+
+async fn own_account(caller: &mut Caller) -> Result<()> {
+    let credentials = format!("{}\r\nX-Octelium-Auth: {}", provider::KEY, caller.soak.key);
+    let request = super::request("seats", chat::PATH, &credentials, &Chat::small(in_turn(caller)).body("fast"));
+    caller.expect(&request, 200, "piece19").await.map(drop)
+}
+
 /// Leaves a stream that would go on, after its first piece.
 async fn abort(caller: &mut Caller) -> Result<()> {
-    let (service, model) = [("ai", "fast"), ("ai", "translated"), ("careful", "fast")][caller.round % 3];
+    let (service, model) = [("ai", "fast"), ("ai", "translated"), ("careful", "fast")][caller.round / NODES % 3];
     let request = request(caller, service, &Chat::small(Pace::Slow).body(model));
     let (mut connection, has_begun) = (caller.connect().await?, Notify::new());
     let watch = |body: &[u8]| {
@@ -46,8 +72,9 @@ async fn abort(caller: &mut Caller) -> Result<()> {
     };
     tokio::select! {
         response = connection.stream(&request, watch) => bail!("the response has ended, with status {}", response?.0),
-        () = has_begun.notified() => Ok(()),
+        () = has_begun.notified() => caller.soak.bill.aborted.update(|count| count + 1),
     }
+    Ok(())
 }
 
 async fn overspend(caller: &mut Caller) -> Result<()> {
@@ -64,7 +91,7 @@ async fn guarded(caller: &mut Caller) -> Result<()> {
     Ok(())
 }
 
-/// Three turns of Responses, which the node stores for a translated model. Returns the ID of the last request.
+/// Three turns of Responses, each at another node, which are stored for a translated model. Returns the ID of the last request.
 pub async fn converse(caller: &mut Caller) -> Result<String> {
     let mut body = json!({ "model": "translated", "max_output_tokens": 256 });
     let mut id = String::new();
@@ -73,11 +100,12 @@ pub async fn converse(caller: &mut Caller) -> Result<String> {
         let pace = if turn == 0 { Pace::Whole.word() } else { "" };
         // A message that repeats would be stored only once.
         body["input"] =
-            format!("{pace} {}", format!("A customer wrote, {}. ", caller.soak.requests.get()).repeat(40)).into();
+            format!("{pace} {}", format!("A customer wrote, {}. ", caller.member().requests.get()).repeat(40)).into();
         let request = super::request("keeping", chat::RESPONSES_PATH, &caller.soak.team_key, &body.to_string());
         let response = caller.expect(&request, 200, "piece19").await?;
         body["previous_response_id"] = serde_json::from_str::<Value>(&response.body)?["id"].take();
         id = response.headers("x-octelium-request-id").next().context("no request ID")?.to_owned();
+        caller.move_on();
     }
     Ok(id)
 }

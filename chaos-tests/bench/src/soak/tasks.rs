@@ -4,9 +4,9 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{
-    Soak,
     caller::{Caller, Callers},
     control::{AUTH, CONTROL, USER, text},
+    member::Member,
     request,
 };
 use crate::{
@@ -16,26 +16,33 @@ use crate::{
 
 pub fn start(callers: &mut Callers) {
     // This fills the history's 1,000 decisions about approvals within half an hour.
-    callers.add("tasks: a call, a mark and an approval", 1000, work);
+    callers.add_filling("tasks: a call, a mark and an approval", 1400, work);
 }
 
 /// Returns the access token of the person who approves.
-pub async fn log_in_approver(soak: &Soak) -> Result<String> {
-    let credential = soak.node.ctl(&["create", "credential", "approver", "--user", "approver", "-o", "json"])?;
+pub async fn log_in_approver(member: &Member) -> Result<String> {
+    let credential = member.node.ctl(&["create", "credential", "approver", "--user", "approver", "-o", "json"])?;
     let token = text(&serde_json::from_str(&credential)?, "/authenticationToken/authenticationToken")?;
     let request = json!({ "authenticationToken": token });
-    text(&soak.call(None, [AUTH, "AuthenticateWithAuthenticationToken"], &request).await?, "/accessToken")
+    text(&member.call(None, [AUTH, "AuthenticateWithAuthenticationToken"], &request).await?, "/accessToken")
+}
+
+pub async fn approve(caller: &Caller, id: &str) -> Result<()> {
+    let decision = json!({ "id": id, "decision": "APPROVE" });
+    caller.member().call(Some(&caller.soak.approver), [USER, "DecideApproval"], &decision).await.map(drop)
 }
 
 async fn work(caller: &mut Caller) -> Result<()> {
     let soak = caller.soak.clone();
     let limits = json!({ "services": ["keeping", "shop"], "budget": "1", "durationSeconds": 45 });
-    let started = soak.call(Some(&soak.key), [CONTROL, "CreateTask"], &limits).await?;
+    let started = caller.member().call(Some(&soak.key), [CONTROL, "CreateTask"], &limits).await?;
     let (token, task) = (text(&started, "/accessToken")?, json!({ "task": text(&started, "/task/id")? }));
+    caller.move_on();
     let chat = request("keeping", chat::PATH, &token, &Chat::small(Pace::Whole).body("translated"));
     caller.expect(&chat, 200, "piece19").await?;
     let read = format!("GET /reviews HTTP/1.1\r\nHost: shop.{DOMAIN}\r\nAuthorization: Bearer {token}\r\n\r\n");
     caller.expect(&read, 200, "").await?;
+    caller.move_on();
     let write = request("shop", "/issues", &token, r#"{"title": "Late"}"#);
     let asked = caller.expect(&write, 403, "must approve").await?;
     // Every eighth task expires, with its approval undecided.
@@ -43,8 +50,9 @@ async fn work(caller: &mut Caller) -> Result<()> {
         return Ok(());
     }
     let id = asked.headers("x-octelium-approval").find_map(|link| link.rsplit('/').next()).context("no link")?;
-    soak.call(Some(&soak.approver), [USER, "DecideApproval"], &json!({ "id": id, "decision": "APPROVE" })).await?;
+    caller.move_on();
+    approve(caller, id).await?;
     caller.expect(&write, 200, "Late").await?;
-    soak.call(Some(&soak.key), [CONTROL, "EndTask"], &task).await?;
+    caller.member().call(Some(&soak.key), [CONTROL, "EndTask"], &task).await?;
     caller.expect(&read, 401, "").await.map(drop)
 }

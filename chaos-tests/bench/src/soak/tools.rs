@@ -16,7 +16,7 @@ pub fn start(callers: &mut Callers) {
 }
 
 fn client(caller: &Caller, is_modern: bool) -> Client {
-    let (host, key) = (format!("tools.{DOMAIN}"), caller.soak.node.token.clone());
+    let (host, key) = (format!("tools.{DOMAIN}"), caller.soak.token.clone());
     Client { host, path: "/mcp".to_owned(), key, is_modern, session: None }
 }
 
@@ -27,7 +27,7 @@ async fn modern(caller: &mut Caller) -> Result<()> {
 async fn from_api(caller: &mut Caller) -> Result<()> {
     let client = Client { host: format!("shop-tools.{DOMAIN}"), ..client(caller, true) };
     // The request to the API's Service has a record too.
-    caller.soak.owe(1);
+    caller.member().owe(1);
     caller.expect(&client.call("shop_createIssue"), 200, "The order is late").await.map(drop)
 }
 
@@ -39,6 +39,7 @@ async fn legacy(caller: &mut Caller) -> Result<()> {
     let response = caller.expect(&client.request("initialize", hello), 200, "serverInfo").await?;
     client.session = Some(response.headers("mcp-session-id").next().context("no session")?.to_owned());
     caller.expect(&client.request("notifications/initialized", json!({})), 202, "").await?;
+    caller.move_on();
     work(caller, &client).await?;
     if caller.round % 4 != 3 {
         caller.expect(&client.end(), 204, "").await?;

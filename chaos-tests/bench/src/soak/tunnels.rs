@@ -14,15 +14,18 @@ use crate::{client::Target, gateways::free};
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub fn start(callers: &mut Callers) {
-    callers.add("tunnels: over WireGuard", 10_000, async |caller| stay(caller, 0).await);
-    callers.add("tunnels: over TLS", 10_000, async |caller| stay(caller, 1).await);
+    callers.add("tunnels: over WireGuard", 13_000, async |caller| stay(caller, 0).await);
+    callers.add("tunnels: over TLS", 13_000, async |caller| stay(caller, 1).await);
 }
 
 async fn stay(caller: &mut Caller, transport: usize) -> Result<()> {
-    let (client, home) = (caller.soak.tunnels[transport].clone(), tempfile::tempdir()?);
+    let (client, home) = (caller.soak.tunnels[transport].at(&caller.member().node), tempfile::tempdir()?);
     let (published, served) = (Target { address: free()?, tls: None }, caller.soak.get(client.user, ""));
     let homedir = home.path().display().to_string();
     let mut process = client.start_in(&homedir, &["--publish", &format!("open:{}", published.address)])?;
+    // The requests to its upstream are relayed by another node.
+    let connected = caller.node;
+    caller.move_on();
     // Until the client has connected, the Service has no upstream and the port is closed.
     let mut inward = loop {
         ensure!(process.is_running(), "the client has ended");
@@ -38,7 +41,7 @@ async fn stay(caller: &mut Caller, transport: usize) -> Result<()> {
         // The large ones fill the tunnel's windows.
         let path = if round == 0 { "/bytes/1000000" } else { "/api/users" };
         caller.expect(&served.replace("/api/users", path), 200, FILLER).await?;
-        caller.soak.owe(1);
+        caller.soak.members[connected].owe(1);
         inward.exchange(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")).await?.expect(200, FILLER)?;
         sleep(PAUSE).await;
     }
@@ -52,5 +55,6 @@ async fn stay(caller: &mut Caller, transport: usize) -> Result<()> {
         client.log_out(&homedir)
     })
     .await??;
+    caller.node = connected;
     caller.expect(&served, 502, "UPSTREAM_DISCONNECTED").await.map(drop)
 }
