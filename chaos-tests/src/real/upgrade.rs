@@ -65,7 +65,7 @@ pub async fn run(
     if from == Release::V0_5 {
         // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
         let added = all(features, Release::V0_4);
-        for feature in &added[..added.len() - AFTER_0_5.len()] {
+        for feature in &added[..added.len() - all(features, from).len()] {
             patiently(PATIENCE, async || attempt(features, feature, 0, 0).await).await.context(feature.0)?;
         }
     }
@@ -112,7 +112,7 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
     if from <= Release::V0_4 {
         all.extend(include_str!("upgrade/after-0.4.0.yaml").split("---\n").map(feature));
     }
-    all.extend(AFTER_0_5.map(feature));
+    all.extend(AFTER_0_5.into_iter().flat_map(|text| text.split("---\n")).map(feature));
     all
 }
 
