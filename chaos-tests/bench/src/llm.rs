@@ -6,7 +6,7 @@ pub mod contender;
 mod forwarding;
 pub mod provider;
 mod streams;
-mod tls;
+mod transport;
 mod turn;
 
 use std::{
@@ -43,9 +43,9 @@ const AFTERMATH: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub enum Part {
-    /// CPU time for a coding agent's turn with events 6 ms apart and TLS, beside nginx
+    /// CPU time for a coding agent's turn with events 6 ms apart, with and without TLS, beside nginx
     Paced,
-    /// CPU time for a small chat and memory for a stream, with TLS, beside nginx
+    /// CPU time for a small chat and memory for a stream, with and without TLS, beside nginx
     Forwarding,
     /// CPU time for a coding agent's turn, also translated and guarded, beside the plain Service and both peers
     Turn,

@@ -22,7 +22,7 @@ use tokio::{
 use super::{
     chat::{self, Chat, Pace},
     provider::{self, ACCEPTED, INPUT_TOKENS, OUTPUT_TOKENS},
-    tls::Tls,
+    transport::Transport,
 };
 use crate::{
     client::{PATIENCE, Target},
@@ -103,15 +103,18 @@ impl Contender {
         Self::new(program, node.process(), Some(&node), Target { address: node.address, tls: None }, directory).await
     }
 
-    /// A node or nginx, with TLS on both sides.
-    pub async fn start_with_tls(program: Program, tls: &Tls) -> Result<Self> {
-        let (directory, target) = (tempfile::tempdir()?, |address| Target { address, tls: Some(tls.client.clone()) });
+    /// A node with its defaults, or nginx.
+    pub async fn start_over(program: Program, transport: &Transport) -> Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let target = |address| Target { address, tls: transport.client.clone() };
         if program == Program::Nginx {
-            let (process, address) = tls.start_nginx(directory.path()).await?;
+            let (process, address) = transport.start_nginx(directory.path()).await?;
             return Self::new(program, process.into(), None, target(address), directory).await;
         }
-        let node = tls.start_node(directory.path()).await?;
-        Self::new(program, node.process(), Some(&node), target(node.tls_address()), directory).await
+
+        let node = transport.start_node(directory.path()).await?;
+        let address = if transport.client.is_some() { node.tls_address() } else { node.address };
+        Self::new(program, node.process(), Some(&node), target(address), directory).await
     }
 
     async fn new(

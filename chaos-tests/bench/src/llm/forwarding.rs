@@ -1,4 +1,4 @@
-//! What a node costs beside nginx, which only forwards. Both have TLS on both sides, and write their logs.
+//! What a node costs beside nginx, which only forwards. Both have TLS on both sides or on neither, and write their logs.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::{
     contender::{Contender, Program},
     micros,
     streams::{self, Protocol},
-    tls::Tls,
+    transport::Transport,
 };
 use crate::{
     load::{Expected, Pattern},
@@ -28,8 +28,14 @@ const STREAMS: usize = 500;
 
 impl Run<'_> {
     pub(super) async fn paced(&mut self) -> Result<()> {
-        let tls = Tls::start()?;
-        let all = start(&tls, &[Program::Llm, Program::Llm, Program::Plain, Program::Nginx]).await?;
+        for is_tls in [true, false] {
+            self.paced_over(&Transport::start(is_tls)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn paced_over(&mut self, transport: &Transport) -> Result<()> {
+        let all = start(transport, &[Program::Llm, Program::Llm, Program::Plain, Program::Nginx]).await?;
         let guarded = &all[1];
         guarded.check_guard().await?;
         let times = self.rounds(&all, async |one, window| {
@@ -40,7 +46,8 @@ impl Run<'_> {
             Ok(micros(one.process.cpu()? - before) / responses as f64)
         });
         let times = times.await?;
-        let titles = ["CPU: a paced turn", "CPU: the same, translated and guarded", "CPU: the same, in mode HTTP"];
+        let first = format!("CPU: a paced turn {}", transport.name());
+        let titles = [first.as_str(), "CPU: the same, translated and guarded", "CPU: the same, in mode HTTP"];
         for ((title, one), ours) in titles.into_iter().zip(&all).zip(&times) {
             one.check_usage().await?;
             self.compare(title, "µs", &all[2..], &[ours.clone(), times[3].clone()])?;
@@ -49,8 +56,14 @@ impl Run<'_> {
     }
 
     pub(super) async fn forwarding(&mut self) -> Result<()> {
-        let tls = Tls::start()?;
-        let all = start(&tls, &[Program::Llm, Program::Plain, Program::Nginx]).await?;
+        for is_tls in [true, false] {
+            self.forwarding_over(&Transport::start(is_tls)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn forwarding_over(&mut self, transport: &Transport) -> Result<()> {
+        let all = start(transport, &[Program::Llm, Program::Plain, Program::Nginx]).await?;
         sleep(UNTIL_IDLE).await;
         // First, while the allocator has no such memory to reuse.
         let (mut idle, mut open) = (Vec::new(), Vec::new());
@@ -62,17 +75,17 @@ impl Run<'_> {
         }
         let times = self.cpu_times(&all, Chat::small(Pace::Whole)).await?;
         all[0].check_usage().await?;
-        self.compare("CPU: a chat of 1 KiB with TLS", "µs", &all, &times)?;
+        self.compare(&format!("CPU: a chat of 1 KiB {}", transport.name()), "µs", &all, &times)?;
         self.compare("CPU: the same, in mode HTTP", "µs", &all[1..], &times[1..])?;
         self.compare("Memory: idle", "MiB", &all, &idle)?;
-        self.compare("Memory: each open stream with TLS", "KiB", &all, &open)
+        self.compare(&format!("Memory: each open stream {}", transport.name()), "KiB", &all, &open)
     }
 }
 
-async fn start(tls: &Tls, programs: &[Program]) -> Result<Vec<Contender>> {
+async fn start(transport: &Transport, programs: &[Program]) -> Result<Vec<Contender>> {
     let mut all = Vec::new();
     for program in programs {
-        all.push(Contender::start_with_tls(*program, tls).await.context(program.name())?);
+        all.push(Contender::start_over(*program, transport).await.context(program.name())?);
     }
     Ok(all)
 }

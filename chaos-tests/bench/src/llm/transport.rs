@@ -1,4 +1,4 @@
-//! A provider that speaks TLS, and the gateways that stand before it with TLS on both sides.
+//! A provider and the gateways that stand before it, with TLS on both sides or on neither.
 
 use std::{
     fs::{self, Permissions},
@@ -25,19 +25,23 @@ use crate::{
     upstream,
 };
 
-pub struct Tls {
+pub struct Transport {
     pub provider: SocketAddr,
-    pub client: TlsConnector,
+    pub client: Option<TlsConnector>,
     /// The file that the provider and the gateways present, and that all trust.
     certificate: String,
     _directory: TempDir,
 }
 
-impl Tls {
-    pub fn start() -> Result<Self> {
+impl Transport {
+    pub fn start(is_tls: bool) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let client = keys::certificate(directory.path())?;
         let certificate = directory.path().join("tls.pem").display().to_string();
+        if !is_tls {
+            return Ok(Self { provider: provider::start()?, client: None, certificate, _directory: directory });
+        }
+
         let key = PrivateKeyDer::from_pem_file(format!("{certificate}.key"))?;
         let config = ServerConfig::builder_with_provider(crypto::default_provider().into())
             .with_safe_default_protocol_versions()?
@@ -48,7 +52,11 @@ impl Tls {
             let handshake = acceptor.accept(stream);
             async { provider::serve(handshake.await?).await }
         })?;
-        Ok(Self { provider, client, certificate, _directory: directory })
+        Ok(Self { provider, client: Some(client), certificate, _directory: directory })
+    }
+
+    pub fn name(&self) -> &'static str {
+        if self.client.is_some() { "with TLS" } else { "without TLS" }
     }
 
     /// It has the default limits, records and access log, and the resources of `compare/turn.yaml`.
@@ -61,7 +69,9 @@ impl Tls {
         let node = Node::start_from(&script, directory, self.provider, true, &flags).await?;
         for name in ["llm.yaml", "turn.yaml"] {
             let file = configure(name, directory, name, self.provider)?;
-            fs::write(&file, fs::read_to_string(&file)?.replace("http://", "https://"))?;
+            if self.client.is_some() {
+                fs::write(&file, fs::read_to_string(&file)?.replace("http://", "https://"))?;
+            }
             node.ctl(&["apply", &file])?;
         }
         Ok(node)
@@ -69,7 +79,10 @@ impl Tls {
 
     pub async fn start_nginx(&self, directory: &Path) -> Result<(Process, SocketAddr)> {
         let (file, address) = (configure("nginx-llm.conf", directory, "nginx.conf", self.provider)?, free()?);
-        let text = fs::read_to_string(&file)?.replace("%ADDRESS%", &address.to_string());
+        let mut text = fs::read_to_string(&file)?.replace("%ADDRESS%", &address.to_string());
+        if self.client.is_none() {
+            text = text.replace(" ssl ", " ").replace("https://", "http://");
+        }
         fs::write(&file, text.replace("%CERTIFICATE%", &self.certificate))?;
         let process = Process::start("nginx", &["-e", "stderr", "-p", &directory.display().to_string(), "-c", &file])?;
         reachable(address).await?;
