@@ -11,6 +11,7 @@ pub mod batch;
 pub mod dialect;
 pub mod end_user;
 mod endpoint;
+pub mod envelope;
 pub mod eventstream;
 mod failure;
 pub mod filter;

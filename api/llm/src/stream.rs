@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     Endpoint, Framing, Prompt, Reading, Recognized,
+    envelope::Matcher,
     framing::{Position, error_line},
     json::Json,
     rewrite::hides_usage,
@@ -18,6 +19,7 @@ pub struct Stream {
     endpoint: Endpoint,
     framing: Framing,
     position: Position,
+    envelopes: Matcher,
     hides_usage: bool,
     /// Whether the last event was taken out, and ended with a CR whose LF may still come.
     hides_line_feed: bool,
@@ -46,6 +48,7 @@ impl Stream {
             endpoint: route.endpoint,
             framing,
             position: Position::start(framing),
+            envelopes: Matcher::default(),
             hides_usage: hides_usage(route, prompt),
             hides_line_feed: false,
             is_closed_early: false,
@@ -65,6 +68,7 @@ impl Stream {
     }
 
     /// The bytes that it holds back.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.held.len()
     }
@@ -81,6 +85,13 @@ impl Stream {
         let (mut copied, mut from, mut at) = (Vec::new(), 0, 0);
         let has_failed = self.reading.failure.is_some();
         while at < piece.len() && self.reading.failure.is_none() && !self.is_closed_early {
+            if let Some(repeated) = self.envelopes.next(&piece[at..], event_bytes_max) {
+                self.events += 1;
+                self.reading.output_bytes += repeated.output_bytes;
+                at += repeated.length;
+                continue;
+            }
+
             let length = self.position.advance(&piece[at..]);
             let part = &piece[at..at + length.unwrap_or(piece.len() - at)];
             if self.is_passing || self.held.len() + part.len() > event_bytes_max {
@@ -152,11 +163,19 @@ impl Stream {
             return !is_second_half && !self.is_closed_early;
         }
         self.events += 1;
+        let output_before = self.reading.output_bytes;
         let is_usage = self.reading.add(self.endpoint, kind, Json::new(&data));
         if self.reading.failure.is_some() && self.framing == Framing::Sse && error_line(event).is_some() {
             self.error_event = [b"data: ", &*data, b"\n\n"].concat();
             return false;
         }
+        self.envelopes.note(
+            self.endpoint,
+            self.framing,
+            event,
+            self.reading.output_bytes.saturating_sub(output_before),
+        );
+
         let is_hidden = is_usage && self.hides_usage;
         self.hides_line_feed = is_hidden && event.ends_with(b"\r");
         !is_hidden

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use octelium_llm::{
     Endpoint, Failure, Framing, Position, Reading,
+    envelope::{Delta, Matcher, Repeated},
     json::{self, Json},
 };
 
@@ -10,7 +11,7 @@ use crate::{
     Back,
     back::senseless,
     invoke,
-    response::{Events, Response},
+    response::{Events, Kind, Response},
     responses::read_response::Progress,
 };
 
@@ -27,6 +28,7 @@ pub struct Stream {
     progress: Progress,
     framing: Framing,
     position: Position,
+    envelopes: Matcher,
     /// The beginning of an event.
     held: Vec<u8>,
     written: Events,
@@ -46,6 +48,7 @@ impl Stream {
             progress: Progress::default(),
             framing,
             position: Position::start(framing),
+            envelopes: Matcher::default(),
             held: Vec::new(),
             written: Events::default(),
             is_over: false,
@@ -60,6 +63,7 @@ impl Stream {
     }
 
     /// The memory that it takes for an unfinished event and for what later events need.
+    #[inline]
     pub fn held_bytes(&self) -> usize {
         self.held.len() + self.response.held_bytes
     }
@@ -69,13 +73,16 @@ impl Stream {
         let event_bytes_max = if self.back.may_have_images { IMAGE_EVENT_BYTES_MAX } else { event_bytes_max };
         self.written.bytes.reserve(if self.is_over { 0 } else { 2 * piece.len().min(32 << 10) + 256 });
         while !piece.is_empty() && !self.is_over {
-            let length = self.position.advance(piece);
+            let repeated = self.envelopes.next(piece, event_bytes_max);
+            let length = repeated.as_ref().map(|event| event.length).or_else(|| self.position.advance(piece));
             let part;
             (part, piece) = piece.split_at(length.unwrap_or(piece.len()));
             let result = if self.held.len() + part.len() > event_bytes_max {
                 Err(senseless("an event of the provider is too large to translate"))
             } else if self.response.held_bytes / HELD_EVENTS_MAX > event_bytes_max {
                 Err(senseless("the response is too large to translate"))
+            } else if let Some(event) = repeated {
+                self.read_repeated(&event)
             } else if length.is_some() && self.held.is_empty() {
                 self.read(part)
             } else {
@@ -108,6 +115,16 @@ impl Stream {
         if self.written.bytes.is_empty() { Bytes::new() } else { std::mem::take(&mut self.written.bytes).into() }
     }
 
+    fn read_repeated(&mut self, event: &Repeated<'_>) -> Result<(), Failure> {
+        self.reading.output_bytes += event.output_bytes;
+        match event.delta {
+            Delta::Text => self.response.add(Kind::Text, event.text),
+            Delta::Reasoning => self.response.add(Kind::Reasoning, event.text),
+            Delta::Arguments(number) => self.response.add_arguments(number, event.text),
+        }
+        self.response.write_events(self.back.writer(), &mut self.written, false).map_err(senseless)
+    }
+
     fn read(&mut self, event: &[u8]) -> Result<(), Failure> {
         let (kind, data) = self.framing.data(event);
         let data = Json::new(&data);
@@ -124,6 +141,7 @@ impl Stream {
         if data.raw() != b"[DONE]" && json::check(data.raw()).is_err() {
             return Err(senseless("an event of the provider isn't JSON"));
         }
+        let output_before = self.reading.output_bytes;
         self.reading.add(self.back.provider, kind, data);
         if let Some(failure) = self.reading.failure.take() {
             return Err(failure);
@@ -136,6 +154,9 @@ impl Stream {
                 Ok(())
             };
         }
+        let output_bytes = self.reading.output_bytes.saturating_sub(output_before);
+        self.envelopes.note(self.back.provider, self.framing, event, output_bytes);
+
         self.back.read(&mut self.response, &mut self.progress, kind, data, &self.reading);
         // What the caller gets can't be taken back, so it is content even if it is only the name of a tool.
         self.reading.has_content |= !self.response.blocks.is_empty();

@@ -1,7 +1,7 @@
 //! Streams give the same bytes and the same reading, wherever the network cuts them.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use octelium_llm::Framing;
+use octelium_llm::{Endpoint, Framing, envelope::Matcher};
 use serde_json::{Value, json};
 
 use crate::support::{CHAT, CONVERSE, GEMINI, INVOKE, MESSAGES, RESPONSES, message, relay, sse};
@@ -165,5 +165,37 @@ fn an_interaction_may_end_at_a_checkpoint() {
     for (count, is_complete) in [(1, true), (2, false)] {
         let (_, stream) = relay("/v1beta/interactions", Framing::Sse, &[sse(&events[..count]).as_bytes()], 1000);
         assert_eq!((stream.reading.is_complete, stream.reading.is_usage_final), (is_complete, is_complete));
+    }
+}
+
+#[test]
+fn an_event_repeats_another_only_if_it_differs_in_text_and_padding() {
+    let chunk = r#"{"choices":[{"delta":{"content":"TEXT"}}],"usage":null,"obfuscation":"PADDING"}"#;
+    let delta = r#"{"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"TEXT"}PADDING}"#;
+    for (path, endpoint, form) in [(CHAT, Endpoint::ChatCompletions, chunk), (MESSAGES, Endpoint::Messages, delta)] {
+        let event = |text, padding| format!("data: {form}\n\n").replace("TEXT", text).replace("PADDING", padding);
+        let first = event("a", " ");
+        for (text, padding, is_repeated) in [
+            ("other", "", true),
+            (r#"é\"\u00e9"#, "    ", true),
+            ("", " ", false),
+            ("a\n\nb", " ", false),
+            (r"\", " ", false),
+            (r#"a","refusal":"no"#, " ", false),
+            ("a", r#"","error":"x"#, false),
+        ] {
+            let second = event(text, padding);
+            let mut matcher = Matcher::default();
+            matcher.note(endpoint, Framing::Sse, first.as_bytes(), 1);
+            assert_eq!(matcher.next(second.as_bytes(), ROOMY).is_some(), is_repeated, "{second}");
+
+            // An event that arrives in pieces is always parsed.
+            let all = format!("{first}{second}{first}");
+            let [parsed, matched] = [1, all.len()].map(|size| {
+                let (sent, stream) = relay(path, Framing::Sse, &Vec::from_iter(all.as_bytes().chunks(size)), ROOMY);
+                (sent, stream.events, format!("{:?}", stream.reading))
+            });
+            assert_eq!(matched, parsed, "{second}");
+        }
     }
 }

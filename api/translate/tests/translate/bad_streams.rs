@@ -128,3 +128,20 @@ fn s8_events_and_what_is_remembered_of_them_are_bounded() {
         assert_eq!(stream.reading.failure.is_some(), fails, "{path}");
     }
 }
+
+/// Only an event that arrives in one piece is compared with the one before it.
+#[test]
+fn a_repeated_event_is_translated_as_if_it_were_parsed() {
+    for (path, protocol, translated) in pairings() {
+        let events = seed(format_of(protocol));
+        let events: Vec<_> = events.split_inclusive(|byte| *byte == b'\n').collect();
+        for at in 0..events.len() {
+            let lines = [events[..at].concat(), events[at].repeat(8), events[at..].concat()].concat();
+            let [parsed, matched] = [3, usize::MAX].map(|size| {
+                let (sse, stream) = relay(&translated, &framed(protocol, &lines), size);
+                (String::from_utf8(sse).unwrap(), format!("{:?}", stream.reading))
+            });
+            assert_eq!(matched, parsed, "{path} from {protocol:?}, event {at}");
+        }
+    }
+}
