@@ -159,7 +159,7 @@ impl Scanner {
             self.steps.0 = self.steps.0.saturating_add(STEPS.1 * added);
             search(from, *pattern, OWN, &mut |from| expression.next(text, from, is_last, &mut self.steps))?;
         }
-        Ok(self.join(&mut progress.matches, decided, edits))
+        Ok(if progress.matches.is_empty() { decided } else { self.join(&mut progress.matches, decided, edits) })
     }
 
     /// Makes one edit of matches that overlap.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use octelium_llm::json;
+use octelium_llm::envelope::string_length;
 
 use super::Event;
 use crate::texts::MEDIA_BYTES_MIN;
@@ -39,7 +39,7 @@ impl Envelope {
         let written = start..start + text.len();
         // An empty text is no piece, and a long one may be a file.
         let is_same = event.head == self.head && (1..MEDIA_BYTES_MIN).contains(&text.len());
-        (is_same && json::check(&event.data[start - 1..=written.end]).is_ok()).then_some(())?;
+        (is_same && string_length(&event.data[start - 1..]) == Some(text.len() + 2)).then_some(())?;
         Some((str::from_utf8(text).ok()?, written))
     }
 }

@@ -114,6 +114,12 @@ impl Splitter {
 
     fn read(&self, bytes: &[u8]) -> Result<Event, Error> {
         const UNKNOWN: Error = Error::Unreadable("an event has an unknown form");
+        if self.framing == Framing::Sse
+            && let Some(data) = only_data(bytes)
+        {
+            return Ok(Event { data: Bytes::copy_from_slice(data), ..Event::default() });
+        }
+
         let (kind, data) = self.framing.data(bytes);
         let mut event = Event { data: Bytes::copy_from_slice(data.trim_ascii()), ..Event::default() };
         match self.framing {
@@ -148,6 +154,13 @@ impl Splitter {
     }
 }
 
+/// The data of a server-sent event that has just one line, as those of Chat do.
+fn only_data(event: &[u8]) -> Option<&[u8]> {
+    let line = event.strip_prefix(b"data:")?.strip_suffix(b"\n\n")?;
+    let is_one_line = memchr::memchr2(b'\n', b'\r', line).is_none() && str::from_utf8(line).is_ok();
+    Some(line.trim_ascii()).filter(|data| is_one_line && !data.is_empty())
+}
+
 /// Writes the events that the caller gets.
 pub struct Writer {
     framing: Framing,
@@ -172,6 +185,7 @@ impl Writer {
         let Event { head, data, padding, is_filler, .. } = event;
         match self.framing {
             Framing::Sse => {
+                out.reserve(head.len() + "data: \n\n".len() + data.len());
                 out.extend_from_slice(head.as_bytes());
                 if !is_filler {
                     out.extend_from_slice(b"data: ");

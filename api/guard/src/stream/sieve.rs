@@ -67,7 +67,9 @@ impl Reader {
             Kind::Plain(window) => window.push(scanner, piece, end, &mut edits)?,
             Kind::Json(nested) => nested.push(scanner, piece, end, &mut edits)?,
         };
-        self.edits.extend(edits);
+        for edit in edits {
+            self.edits.push_back(edit);
+        }
         Ok(())
     }
 
@@ -123,6 +125,10 @@ impl Sieve {
             }
             Some(mut event) => {
                 let slots = self.read(&mut event)?;
+                if slots.is_empty() && self.waiting.is_empty() {
+                    out.push(event);
+                    return Ok(());
+                }
                 self.waiting_bytes += event.size() + size_of_val(&slots[..]);
                 self.waiting.push_back((event, slots));
             }
@@ -151,9 +157,9 @@ impl Sieve {
         if let Some(envelope) = &self.envelope
             && let Some((text, written)) = envelope.text_of(event)
         {
-            let slot = self.add(envelope.place, written, escapes::decode(text, true).0.into_owned())?;
+            let slot = self.add(envelope.place, written, &escapes::decode(text, true).0)?;
             event.is_repeated = true;
-            return Ok(vec![slot]);
+            return Ok(slot.map_or_else(Vec::new, |slot| vec![slot]));
         }
         self.envelope = None;
         let (pieces, mut slots) = (Pieces::of(event)?, Vec::new());
@@ -164,7 +170,7 @@ impl Sieve {
                 continue;
             };
             let place = self.place(lane)?;
-            slots.push(self.add(place, text.range.clone(), text.decoded().into_owned())?);
+            slots.extend(self.add(place, text.range.clone(), &text.decoded())?);
             if pieces.texts.len() == 1 && !pieces.pauses(lane) {
                 self.envelope = Envelope::new(event, text.range.clone(), place);
             }
@@ -173,14 +179,19 @@ impl Sieve {
         Ok(slots)
     }
 
-    /// Continues the lane at this place.
-    fn add(&mut self, place: usize, written: Range<usize>, text: String) -> Result<Slot, Error> {
-        let start = self.lanes[place].length;
-        self.lanes[place].push(&mut self.scanner, &text, End::Open)?;
+    /// Continues the lane at this place. A text that is known to stay as it is needs no slot.
+    fn add(&mut self, place: usize, written: Range<usize>, text: &str) -> Result<Option<Slot>, Error> {
+        let reader = &mut self.lanes[place];
+        let start = reader.length;
+        reader.push(&mut self.scanner, text, End::Open)?;
+        if reader.decided == reader.length && reader.edits.is_empty() {
+            return Ok(None);
+        }
+
         if !self.open.contains(&place) {
             self.open.push(place);
         }
-        Ok(Slot::Piece { written, place, start, text })
+        Ok(Some(Slot::Piece { written, place, start, text: text.to_owned() }))
     }
 
     fn place(&mut self, lane: &Lane) -> Result<usize, Error> {

@@ -25,6 +25,8 @@ use crate::{inbound::body, respond::Rejection};
 
 /// So much is held without counting it against the node's memory for bodies.
 const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
+/// A stream keeps room for so many events between two guards.
+const EVENTS_KEPT: usize = 4;
 
 /// The scopes that an MCP response may belong to.
 pub(crate) type Scopes = &'static [&'static str];
@@ -52,6 +54,9 @@ struct Flow {
     scopes: Option<Scopes>,
     sieves: Vec<(Arc<Guard>, Option<Sieve>)>,
     batches: Vec<(Arc<Guard>, Batch)>,
+    /// What the next guard gets, and what the present one has released. Both are empty between two events.
+    events: Vec<Event>,
+    released: Vec<Event>,
     writer: Writer,
     out: Vec<u8>,
     reservation: Box<dyn Reservation>,
@@ -99,6 +104,8 @@ pub(crate) async fn guard(
             .filter(|one| one.guard.external.is_some())
             .map(|one| (one.guard.clone(), Batch::default()))
             .collect(),
+        events: Vec::new(),
+        released: Vec::new(),
         writer: Writer::new(framing, scopes.is_none()),
         out: Vec::new(),
         reservation: guards.reserver.reserve(),
@@ -154,12 +161,10 @@ impl Flow {
 
     /// Passes on the events of one piece. Returns whether the stream has ended.
     async fn read(&mut self) -> Result<bool, Stop> {
-        let (guards, first) = (self.guards.clone(), self.first.clone());
-        let unreadable = |error| guards.stop(&first, Leg::Response, error);
         if self.piece.is_empty() {
             let piece = poll_fn(|cx| self.body.borrow_mut().poll_next(cx)).await;
             let Some(piece) = piece.transpose().map_err(Stop::Upstream)? else {
-                if let Some(last) = self.splitter.end().map_err(unreadable)? {
+                if let Some(last) = self.splitter.end().map_err(|error| self.unreadable(error))? {
                     self.pass(Some(last)).await?;
                 }
                 self.pass(None).await?;
@@ -168,8 +173,10 @@ impl Flow {
             self.piece = piece;
         }
         // What is released doesn't wait for the next verdict.
-        for _ in 0..if guards.cause.is_some() { 1 } else { 64 } {
-            let Some(event) = self.splitter.next(&mut self.piece).map_err(unreadable)? else { break };
+        for _ in 0..if self.guards.cause.is_some() { 1 } else { 64 } {
+            let Some(event) = self.splitter.next(&mut self.piece).map_err(|error| self.unreadable(error))? else {
+                break;
+            };
             self.pass(Some(event)).await?;
         }
         let of_sieves = self.sieves.iter().filter_map(|(_, sieve)| sieve.as_ref()).map(Sieve::held_bytes);
@@ -179,44 +186,70 @@ impl Flow {
         if has_room { Ok(false) } else { Err(Stop::Guard(BufferError::Full.into())) }
     }
 
+    fn unreadable(&self, error: Error) -> Rejection {
+        self.guards.stop(&self.first, Leg::Response, error)
+    }
+
     /// Takes an event, or the stream's end, through all guards.
     async fn pass(&mut self, event: Option<Event>) -> Result<(), Rejection> {
-        let (guards, is_end) = (&*self.guards, event.is_none());
-        let mut events = Vec::from_iter(event);
-        if let (Some(scopes), Some(event)) = (self.scopes, events.first_mut().filter(|event| !event.data.is_empty())) {
-            let shape = |guard: &Guard| response_shape(guard, scopes);
-            event.data = Box::pin(guards.whole(Leg::Response, event.data.clone(), shape)).await?;
+        let Self { guards, events, released, .. } = self;
+        let is_end = event.is_none();
+        if let Some(mut event) = event {
+            if let Some(scopes) = self.scopes.filter(|_| !event.data.is_empty()) {
+                let shape = |guard: &Guard| response_shape(guard, scopes);
+                event.data = Box::pin(guards.whole(Leg::Response, event.data.clone(), shape)).await?;
+            }
+            events.push(event);
         }
-        for (guard, sieve) in &mut self.sieves {
-            events = sift(guards, guard, sieve, events, is_end).await?;
+
+        for (guard, place) in &mut self.sieves {
+            let is_small = events.iter().all(|event| event.data.len() <= body::INLINE_BYTES_MAX);
+            if let Some(sieve) = place.as_mut().filter(|_| is_small) {
+                sift(sieve, events, is_end, released).map_err(|error| guards.stop(guard, Leg::Response, error))?;
+                std::mem::swap(events, released);
+            } else {
+                *events = Box::pin(sift_large(guards, guard, place, std::mem::take(events), is_end)).await?;
+            }
+            guards.note_change(guard, Leg::Response, place.as_ref().is_some_and(Sieve::has_changed));
         }
         for (guard, batch) in &mut self.batches {
-            events = Box::pin(collect(guards, guard, batch, events, is_end)).await?;
+            *events = Box::pin(collect(guards, guard, batch, std::mem::take(events), is_end)).await?;
         }
+
         events.iter().for_each(|event| self.writer.write(event, &mut self.out));
+        events.clear();
+        events.shrink_to(EVENTS_KEPT);
+        released.shrink_to(EVENTS_KEPT);
         Ok(())
     }
 }
 
-/// The events that a guard's patterns release. The sieve goes to another thread with a large one.
-async fn sift(
+/// Takes `events` through a guard's patterns.
+fn sift(sieve: &mut Sieve, events: &mut Vec<Event>, is_end: bool, released: &mut Vec<Event>) -> Result<(), Error> {
+    for event in events.drain(..) {
+        sieve.push(Some(event), released)?;
+    }
+    if is_end { sieve.push(None, released) } else { Ok(()) }
+}
+
+/// The same on another thread. Returns the events that are released.
+async fn sift_large(
     guards: &Guards,
     guard: &Guard,
     place: &mut Option<Sieve>,
-    events: Vec<Event>,
+    mut events: Vec<Event>,
     is_end: bool,
 ) -> Result<Vec<Event>, Rejection> {
-    let largest = events.iter().map(|event| &event.data).max_by_key(|data| data.len()).cloned().unwrap_or_default();
+    let length = events.iter().map(|event| event.data.len()).sum();
     let mut sieve = place.take().expect("it is put back unless the stream ends");
-    let push = move |_: &[u8]| {
-        let mut out = Vec::new();
-        let mut all = events.into_iter().map(Some).chain(is_end.then_some(None));
-        all.try_for_each(|event| sieve.push(event, &mut out)).map(|()| (sieve, out))
+    let work = move || {
+        let mut released = Vec::new();
+        sift(&mut sieve, &mut events, is_end, &mut released).map(|()| (sieve, released))
     };
-    let (sieve, out) =
-        body::offload(guards.owner, &largest, push).await?.map_err(|error| guards.stop(guard, Leg::Response, error))?;
-    guards.note_change(guard, Leg::Response, place.insert(sieve).has_changed());
-    Ok(out)
+    let sifted = body::offload_work(guards.owner, length, work).await?;
+    let (sieve, released) = sifted.map_err(|error| guards.stop(guard, Leg::Response, error))?;
+    *place = Some(sieve);
+    Ok(released)
 }
 
 /// The events that a guard's service releases.
