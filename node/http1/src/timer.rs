@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::coop;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::clock;
+use crate::{clock, waker};
 
 /// A lazily armed timer with one deadline at a time.
 #[derive(Default)]
@@ -22,6 +22,7 @@ pub struct Timer {
 
 impl Timer {
     /// Forgets the deadline; the armed timer stays and at worst wakes the task once for nothing.
+    #[inline]
     pub fn clear(&mut self) {
         self.due = None;
     }
@@ -29,11 +30,22 @@ impl Timer {
     /// Sets the deadline unless one is running, and is ready when it has passed.
     pub fn poll_after(&mut self, after: Duration, cx: &mut Context<'_>) -> Poll<()> {
         let due = *self.due.get_or_insert_with(|| clock::now() + after);
+        self.poll_until(due, cx)
+    }
+
+    /// Ready when `due` has passed. It may be another time in each call.
+    #[inline]
+    pub fn poll_until(&mut self, due: Instant, cx: &mut Context<'_>) -> Poll<()> {
         let is_known = self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker()));
         if is_known && self.sleep.as_ref().is_some_and(|sleep| sleep.deadline() <= due && !sleep.is_elapsed()) {
             // Armed, and early enough.
             return Poll::Pending;
         }
+        self.arm(due, cx)
+    }
+
+    #[inline(never)]
+    fn arm(&mut self, due: Instant, cx: &mut Context<'_>) -> Poll<()> {
         if !coop::has_budget_remaining() {
             // The task has used up its budget: the runtime's timer wouldn't register it, and this timer would wrongly
             // count as armed.
@@ -44,15 +56,14 @@ impl Timer {
         if sleep.deadline() > due {
             sleep.as_mut().reset(due);
         }
-        while sleep.as_mut().poll(cx).is_ready() {
+        // The first poll must not use up the budget that the second needs.
+        while Pin::new(&mut coop::unconstrained(sleep.as_mut())).poll(cx).is_ready() {
             if sleep.deadline() >= due {
                 return Poll::Ready(());
             }
             sleep.as_mut().reset(due);
         }
-        if !is_known {
-            self.waker = Some(cx.waker().clone());
-        }
+        waker::keep(&mut self.waker, cx);
         Poll::Pending
     }
 }

@@ -10,8 +10,9 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_http::{Body, BodyError, Response, Source};
+use octelium_http1::{clock, shared::Timer};
 use octelium_llm::{Endpoint, Framing, Protocol};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::Instant;
 
 use super::{Answer, events::Events};
 use crate::{
@@ -37,8 +38,7 @@ pub(in crate::llm) struct Relay {
     last_sent: Instant,
     /// When the meter was last updated.
     last_metered: Instant,
-    /// Made when the provider first keeps the caller waiting. It isn't moved for each event, but when it has fired.
-    timer: Option<Pin<Box<Sleep>>>,
+    timer: Timer,
 }
 
 enum State {
@@ -72,7 +72,7 @@ impl Relay {
     fn new(call: Rc<Call>, state: State, first: Bytes, limit: TimeLimit, keep_alive: Option<Duration>) -> Self {
         call.report.borrow_mut().is_relayed = true;
         let now = Instant::now();
-        Self { call, state, first, limit, keep_alive, last_sent: now, last_metered: now, timer: None }
+        Self { call, state, first, limit, keep_alive, last_sent: now, last_metered: now, timer: Timer::default() }
     }
 
     fn into_response(self, mut response: Response) -> Response {
@@ -152,7 +152,7 @@ impl Relay {
 
     /// The provider has sent something. One that never pauses doesn't let the timer be polled.
     fn heard(&mut self) {
-        let now = Instant::now();
+        let now = clock::now();
         self.limit.extend(now);
         self.update_meter(now);
         if !self.first.is_empty() {
@@ -175,14 +175,8 @@ impl Relay {
                 keep_alive.map_or(self.limit.deadline, |silence| self.limit.deadline.min(self.last_sent + silence));
             let update_due = self.last_metered + UPDATE_INTERVAL;
             let due = due.min(update_due);
-            let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(due)));
-            if timer.deadline() > due {
-                timer.as_mut().reset(due);
-            }
-            std::task::ready!(timer.as_mut().poll(cx));
-            if timer.deadline() < due {
-                timer.as_mut().reset(due);
-            } else if due == self.limit.deadline {
+            std::task::ready!(self.timer.poll_until(due, cx));
+            if due == self.limit.deadline {
                 self.time_out();
                 return Poll::Ready(Bytes::new());
             } else if due == update_due {
