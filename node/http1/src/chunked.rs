@@ -99,7 +99,7 @@ impl Decoder {
                 }
                 Ok(Step::Data(data))
             }
-            Self::UntilClose => Ok(Step::Data(buffer.split().freeze())),
+            Self::UntilClose => Ok(Step::Data(std::mem::take(buffer).freeze())),
             Self::Chunked(chunked) => match chunked.step(buffer) {
                 Ok(Progress::Data(data)) => Ok(Step::Data(data)),
                 Ok(Progress::More) => Ok(Step::More),
@@ -125,7 +125,8 @@ enum Progress {
 fn take(buffer: &mut BytesMut, left: &mut u64) -> Bytes {
     let bytes = usize::try_from(*left).unwrap_or(usize::MAX).min(buffer.len());
     *left -= bytes as u64;
-    if bytes == buffer.len() { buffer.split().freeze() } else { buffer.split_to(bytes).freeze() }
+    // An empty rest would keep the memory from being used again.
+    if bytes == buffer.len() { std::mem::take(buffer).freeze() } else { buffer.split_to(bytes).freeze() }
 }
 
 impl Chunked {
@@ -144,10 +145,17 @@ impl Chunked {
                 }
                 return Ok(Progress::Data(data));
             }
-            if !buffer.has_remaining() {
-                return Ok(Progress::More);
+
+            let mut read = 0;
+            while !matches!(self.state, State::Data { .. } | State::Trailers(_)) {
+                let Some(byte) = buffer.get(read) else {
+                    buffer.clear();
+                    return Ok(Progress::More);
+                };
+                self.framing_byte(*byte)?;
+                read += 1;
             }
-            self.framing_byte(buffer.get_u8())?;
+            buffer.advance(read);
         }
     }
 

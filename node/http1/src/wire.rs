@@ -16,13 +16,17 @@ use crate::timer::Timer;
 use octelium_http::BodyError;
 
 const SCRATCH_BYTES: usize = 64 * 1024;
-const LARGE_READ_BYTES: usize = 64 * 1024;
-/// From this many expected bytes on, a read goes into its own buffer instead of being copied out of the scratch.
+/// Two of TCP's largest segments. A power of two would be written with a further packet for its last few bytes.
+const LARGE_READ_BYTES: usize = 2 * 65_483;
+const LARGE_BUFFERS_MAX: usize = 8;
+/// From this many expected bytes on, a read goes into a large buffer instead of being copied out of the scratch.
 const DIRECT_READ_BYTES: u64 = 16 * 1024;
 
 thread_local! {
     /// Where reads of unknown size land first, so that a waiting connection needs no buffer of its own.
     static SCRATCH: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+    /// Where large bodies are read. Transfers share them, so that the one in use stays in the CPU's cache.
+    static LARGE_BUFFERS: Cell<Vec<BytesMut>> = const { Cell::new(Vec::new()) };
 }
 
 fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
@@ -48,6 +52,20 @@ pub(crate) fn poll_append(
     })
 }
 
+/// Runs `read` with an empty buffer, of which all pieces that were split off before have been dropped.
+fn with_large_buffer<T>(read: impl FnOnce(&mut BytesMut) -> T) -> T {
+    let mut buffers = LARGE_BUFFERS.take();
+    let free = buffers.iter_mut().position(|buffer| buffer.try_reclaim(LARGE_READ_BYTES)).unwrap_or_else(|| {
+        buffers.truncate(LARGE_BUFFERS_MAX - 1);
+        buffers.insert(0, BytesMut::with_capacity(LARGE_READ_BYTES));
+        0
+    });
+    let result = read(&mut buffers[free]);
+    buffers[free].clear();
+    LARGE_BUFFERS.set(buffers);
+    result
+}
+
 pub(crate) struct Wire<IO> {
     pub(crate) io: IO,
     /// Read and not yet parsed.
@@ -71,14 +89,22 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
 
     /// Reads once into the buffer; 0 is the end of the stream.
     pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if self.decoder.expected() >= DIRECT_READ_BYTES {
-            if self.buffer.capacity() - self.buffer.len() < DIRECT_READ_BYTES as usize {
-                // Reuses the same memory if all pieces handed out of it were dropped.
-                self.buffer.reserve(LARGE_READ_BYTES);
-            }
-            return pin!(self.io.read_buf(&mut self.buffer)).poll(cx);
+        if self.decoder.expected() >= DIRECT_READ_BYTES && self.buffer.is_empty() {
+            return self.poll_fill_large(cx);
         }
         poll_append(&mut self.io, &mut self.buffer, SCRATCH_BYTES, cx)
+    }
+
+    #[inline(never)]
+    fn poll_fill_large(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // It may be the empty rest of a large buffer.
+        self.buffer = BytesMut::new();
+        with_large_buffer(|large| {
+            let read = ready!(pin!(self.io.read_buf(large)).poll(cx))?;
+            // Whoever keeps a piece counts its length, so a small one must not hold the whole buffer.
+            self.buffer = if read >= LARGE_READ_BYTES / 2 { large.split() } else { BytesMut::from(&large[..]) };
+            Poll::Ready(Ok(read))
+        })
     }
 
     /// Reads once and passes the bytes to `take`, which returns how many it has consumed. The rest goes into the
