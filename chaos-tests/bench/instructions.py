@@ -1,114 +1,224 @@
 #!/usr/bin/env python3
 """Counts the instructions that a node runs for one request, under valgrind's callgrind.
 
-    instructions.py [SCENARIO…]      h1 tls h2 h2up grpc token short hosts llm, the default; as in compare/start.py, but HTTP/2 without TLS
-    instructions.py key imported dialect      llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect
-    instructions.py short page      `upstream` and `allow` in edition 2, with a token; the same with `Origin` and `Referer` to translate
+Scenarios:
+    h1 tls h2 h2up grpc token short hosts llm     the default; as in compare/start.py, but HTTP/2 without TLS
+    defaults big rldeny luahdr                    as the rows of the benchmark's table
+    key imported dialect      llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect
+    short page                `upstream` and `allow` in edition 2, with a token; the same with `Origin` and `Referer` to translate
+    tool toolplain            a tool call of 1 KiB through mode MCP, and through a plain Service
 
-The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It is the worker's, and leaves out
-the kernel and the other threads, whose work goes with the time.
-Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release); a build without
-`-C target-cpu` is needed, as valgrind doesn't know all instructions.
+The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It is the
+worker's, and leaves out the kernel and the other threads, whose work goes with the time.
+
+Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release).
+They must be built without `-C target-cpu`, as valgrind doesn't know all instructions. ACCESS_LOG names a file for access records, which
+are otherwise off, except in `defaults`. VALGRIND_OPTS passes options such as --cache-sim=yes.
 """
+import argparse
 import json
 import os
 import re
+import shutil
 import socket
 import ssl
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from upstream import BODY, CHAT, MESSAGE  # noqa: E402
+import stages  # noqa: E402
+from upstream import BODY, CHAT, LARGE, MESSAGE  # noqa: E402
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-START = os.path.join(HERE, "compare", "start.py")
-WARM, COUNTED = 200, 1000
-CHATS = ("llm", "key", "imported", "dialect")
-PROMPT = json.dumps({"model": "fast", "max_tokens": 256, "messages": [{"role": "user", "content": "word " * 200}]})
+HERE = Path(__file__).resolve().parent
 
 
-def free():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+class Scenario(NamedTuple):
+    setup: str  # a scenario of compare/start.py
+    host: str = "bench.local"  # {} is the request's number, up to 999
+    path: str = "/b/1024"
+    headers: tuple[str, ...] = ("User-Agent: instructions", "Accept: */*")
+    body: bytes = b""
+    expected: bytes = BODY  # a part of each response's body
+    is_http2: bool = False
+    is_limited: bool = False  # most responses have status 429
 
 
-def ask(port, tls_port, scenario, directory, count):
-    """Sends requests one after the other over one connection, and checks each answer."""
-    if scenario in ("h2", "h2up", "grpc"):
-        command, path = ["h2load", "-t1", "-c1", "-m1", f"-n{count}", "-H", ":authority: bench.local"], "/b/1024"
-        if scenario == "grpc":
-            with open(os.path.join(directory, "message"), "wb") as file:
-                file.write(MESSAGE)
-            command += ["-d", file.name, "-H", "content-type: application/grpc", "-H", "te: trailers"]
-            path = "/bench.Echo/Call"
-        out = subprocess.run([*command, f"http://127.0.0.1:{port}{path}"], capture_output=True, text=True).stdout
-        # A gRPC error has status 200, and no body.
-        assert f"{count} succeeded" in out and f"({count * len(BODY)}) data" in out, out
-        return
-    stream = socket.create_connection(("127.0.0.1", tls_port if scenario == "tls" else port))
-    if scenario == "tls":
-        context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        stream = context.wrap_socket(stream, server_hostname="bench.local")
-    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    extra = ""
-    if scenario in ("token", "short", "page", *CHATS):
-        extra = "Authorization: Bearer " + json.load(open(os.path.join(directory, "tokens.json")))["good"] + "\r\n"
-    if scenario == "page":
-        extra += "Origin: http://bench.local\r\nReferer: http://bench.local/page\r\n"
-    reader = stream.makefile("rb")
-    for number in range(count):
-        host = f"h{number % 1000}.bench.local" if scenario == "hosts" else "bench.local"
-        path = "/api/b/1024" if scenario == "token" else "/b/1024"
-        request = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: instructions\r\nAccept: */*\r\n{extra}\r\n"
-        if scenario in CHATS:
-            head = "POST /v1/chat/completions HTTP/1.1\r\nHost: ai.bench.local\r\nContent-Type: application/json\r\n"
-            request = f"{head}Content-Length: {len(PROMPT)}\r\n{extra}\r\n{PROMPT}"
-        stream.sendall(request.encode())
-        status, length = reader.readline(), 0
-        while (line := reader.readline()) != b"\r\n":
-            if line.lower().startswith(b"content-length:"):
-                length = int(line.split(b":")[1])
-        body = reader.read(length)
-        expected = CHAT.partition(b"\r\n\r\n")[2] if scenario in CHATS else BODY
-        if scenario == "dialect":
-            expected = expected.replace(b'"small"', b'"fast"')
-        assert b" 200 " in status and len(body) == len(expected), (status, body[:200])
+def chat(setup: str) -> Scenario:
+    prompt = json.dumps({"model": "fast", "max_tokens": 256, "messages": [{"role": "user", "content": "word " * 200}]})
+    choices = CHAT[CHAT.index(b'"choices"'):]
+    return Scenario(setup, "ai.bench.local", "/v1/chat/completions", ("Content-Type: application/json",), prompt.encode(), choices)
 
 
-def measure(scenario):
-    upstream = subprocess.Popen([sys.executable, os.path.join(HERE, "upstream.py")], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+def tool_call(service: str) -> Scenario:
+    arguments = {"body": "It hasn't arrived. " * 38, "owner": "example-org", "title": "The order is late"}
+    meta = {"io.modelcontextprotocol/clientCapabilities": {}, "io.modelcontextprotocol/protocolVersion": "2026-07-28"}
+    message = {"id": 1, "jsonrpc": "2.0", "method": "tools/call", "params": {"_meta": meta, "arguments": arguments, "name": "few-tool_0"}}
+    headers = ("User-Agent: instructions", "Accept: application/json, text/event-stream", "MCP-Protocol-Version: 2026-07-28",
+               "Mcp-Method: tools/call", "Mcp-Name: few-tool_0", "Content-Type: application/json")
+    body = json.dumps(message, separators=(",", ":")).encode()
+    return Scenario("mcp", f"{service}.bench.local", "/few/mcp", headers, body, b"word " * 200)
+
+
+USUAL_HEADERS = Scenario("h1").headers
+SCENARIOS = {
+    **{name: Scenario(name) for name in ("h1", "tls", "short", "defaults", "luahdr")},
+    **{name: Scenario(name, headers=(), is_http2=True) for name in ("h2", "h2up")},
+    **{name: chat(name) for name in ("llm", "key", "imported", "dialect")},
+    "grpc": Scenario("grpc", path="/bench.Echo/Call", headers=("content-type: application/grpc", "te: trailers"), body=MESSAGE,
+                     is_http2=True),
+    "token": Scenario("token", path="/api/b/1024"),
+    "page": Scenario("page", headers=(*USUAL_HEADERS, "Origin: http://bench.local", "Referer: http://bench.local/page")),
+    "hosts": Scenario("hosts", host="h{}.bench.local"),
+    "big": Scenario("big", path="/large", expected=LARGE),
+    "rldeny": Scenario("rldeny", headers=(*USUAL_HEADERS, "X-Api-Key: client-0"), is_limited=True),
+    "tool": tool_call("few"),
+    "toolplain": tool_call("plain"),
+}
+DEFAULT = ["h1", "tls", "h2", "h2up", "grpc", "token", "short", "hosts", "llm"]
+
+
+class Node(NamedTuple):
+    pid: int
+    directory: Path
+    port: int
+    tls_port: int
+
+    def control(self, option: str) -> None:
+        subprocess.run(["callgrind_control", option, str(self.pid)], capture_output=True, check=True)
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextmanager
+def started(setup: str) -> Iterator[Node]:
+    """A node under callgrind, which doesn't count yet: the start would take a minute."""
+    upstream = subprocess.Popen([sys.executable, HERE / "upstream.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     with upstream, tempfile.TemporaryDirectory() as directory:
-        port, tls_port = free(), free()
-        out = os.path.join(directory, "callgrind.out")
-        valgrind = f"valgrind --tool=callgrind --callgrind-out-file={out} --instr-atstart=no --separate-threads=yes"
-        node = subprocess.Popen([sys.executable, START, scenario, str(port), str(tls_port), f"127.0.0.1:{int(upstream.stdout.readline())}", directory],
-                                env={**os.environ, "WRAPPER": valgrind}, stderr=subprocess.DEVNULL)
+        assert upstream.stdout
+        address = f"127.0.0.1:{int(upstream.stdout.readline())}"
+        ports = free_port(), free_port()
+        valgrind = (f"valgrind --tool=callgrind --callgrind-out-file={directory}/callgrind.out "
+                    "--instr-atstart=no --separate-threads=yes --collect-systime=yes")
+        log = Path(directory, "node.log")
+        with log.open("w") as file:
+            node = subprocess.Popen([sys.executable, HERE / "compare/start.py", setup, *map(str, ports), address, directory],
+                                    env={**os.environ, "WRAPPER": valgrind}, stdout=file, stderr=file)
+
         try:
-            until = time.time() + 600
-            while time.time() < until and node.poll() is None:
-                with socket.socket() as s:
-                    if s.connect_ex(("127.0.0.1", port)) == 0:
-                        break
+            deadline = time.monotonic() + 600
+            while not is_listening(ports[0]):
+                if node.poll() is not None or time.monotonic() > deadline:
+                    sys.exit(f"the node did not start for {setup}:\n{log.read_text()[-4000:]}")
                 time.sleep(0.2)
-            ask(port, tls_port, scenario, directory, WARM)
-            # Only now: the start would take a minute.
-            subprocess.run(["callgrind_control", "--instr=on", str(node.pid)], capture_output=True, check=True)
-            ask(port, tls_port, scenario, directory, WARM)
-            subprocess.run(["callgrind_control", "--zero", str(node.pid)], capture_output=True, check=True)
-            ask(port, tls_port, scenario, directory, COUNTED)
-            subprocess.run(["callgrind_control", "--dump", str(node.pid)], capture_output=True, check=True)
-            dumps = "".join(open(os.path.join(directory, name)).read() for name in os.listdir(directory) if name.startswith("callgrind.out."))
-            # The busiest thread is the worker.
-            return max(map(int, re.findall(r"^(?:summary|totals): (\d+)", dumps, re.M))) / COUNTED
+            yield Node(node.pid, Path(directory), *ports)
         finally:
             node.kill()
             node.wait()
 
 
-for name in sys.argv[1:] or ["h1", "tls", "h2", "h2up", "grpc", "token", "short", "hosts", "llm"]:
-    print(f"{name:8} {measure(name):10.0f} instructions for each request", flush=True)
+def send_http2(node: Node, scenario: Scenario, count: int) -> None:
+    command = ["h2load", "-t1", "-c1", "-m1", f"-n{count}", f"--header=:authority: {scenario.host}"]
+    command += [f"--header={header}" for header in scenario.headers]
+    if scenario.body:
+        (node.directory / "body").write_bytes(scenario.body)
+        command.append(f"--data={node.directory / 'body'}")
+
+    out = subprocess.run([*command, f"http://127.0.0.1:{node.port}{scenario.path}"], capture_output=True, text=True, check=False).stdout
+    # A gRPC error has status 200, and no body.
+    assert f"{count} succeeded" in out and f"({count * len(scenario.expected)}) data" in out, out
+
+
+def connect(node: Node, is_tls: bool) -> socket.socket:
+    stream = socket.create_connection(("127.0.0.1", node.tls_port if is_tls else node.port))
+    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if not is_tls:
+        return stream
+
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context.wrap_socket(stream, server_hostname="bench.local")
+
+
+def send_http1(node: Node, scenario: Scenario, count: int) -> None:
+    headers = list(scenario.headers)
+    if scenario.body:
+        headers.append(f"Content-Length: {len(scenario.body)}")
+    if (tokens := node.directory / "tokens.json").exists():
+        headers.append("Authorization: Bearer " + json.loads(tokens.read_text())["good"])
+    start = f"{'POST' if scenario.body else 'GET'} {scenario.path} HTTP/1.1"
+
+    with connect(node, scenario.setup == "tls") as stream, stream.makefile("rb") as reader:
+        for number in range(count):
+            head = "\r\n".join([start, f"Host: {scenario.host.format(number % 1000)}", *headers, "\r\n"])
+            stream.sendall(head.encode() + scenario.body)
+
+            status = reader.readline()
+            length = 0
+            while line := reader.readline().strip():
+                if line.lower().startswith(b"content-length:"):
+                    length = int(line.split(b":")[1])
+            body = reader.read(length)
+            is_rejected = scenario.is_limited and b" 429 " in status
+            assert is_rejected or (b" 200 " in status and scenario.expected in body), (status, body[:200])
+
+
+def instructions(profile: Path) -> int:
+    found = re.search(r"^totals: (\d+)", profile.read_text(), re.MULTILINE)
+    return int(found[1]) if found else 0
+
+
+def measure(node: Node, scenario: Scenario, count: int) -> list[Path]:
+    """Sends requests one after the other over one connection. Returns each thread's profile, the busiest first: that is the worker."""
+    send = send_http2 if scenario.is_http2 else send_http1
+    for option in ("--instr=on", "--zero"):
+        send(node, scenario, min(count, 200))
+        node.control(option)
+
+    send(node, scenario, count)
+    node.control("--dump")
+    return sorted(node.directory.glob("callgrind.out.*"), key=instructions, reverse=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", default=DEFAULT)
+    parser.add_argument("--requests", type=int, default=1000, help="how many are counted; default: %(default)s")
+    parser.add_argument("--keep", type=Path, metavar="DIRECTORY",
+                        help="save the profiles: SCENARIO.0 is the worker's, SCENARIO.1 that of the next busiest thread, and so on")
+    parser.add_argument("--stages", action="store_true", help="print a table by stage; see stages.py")
+    options = parser.parse_args()
+    if unknown := set(options.scenarios) - set(SCENARIOS):
+        parser.error(f"no such scenario: {', '.join(sorted(unknown))}")
+    if options.requests < 1:
+        parser.error("--requests must be at least 1")
+
+    for name in options.scenarios:
+        with started(SCENARIOS[name].setup) as node:
+            profiles = measure(node, SCENARIOS[name], options.requests)
+            print(f"{name:9} {instructions(profiles[0]) / options.requests:9.0f} instructions for each request", flush=True)
+            if options.stages:
+                print(f"\n{stages.table(profiles[0], options.requests)}\n", flush=True)
+            if options.keep:
+                options.keep.mkdir(parents=True, exist_ok=True)
+                for rank, profile in enumerate(filter(instructions, profiles)):
+                    shutil.copyfile(profile, options.keep / f"{name}.{rank}")
+
+
+if __name__ == "__main__":
+    main()
