@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The load of pgo.sh: trains an instrumented node, or compares two builds. Needs h2load.
+"""The load of pgo.sh: trains an instrumented node, or compares two builds. Needs h2load and openssl.
 
 Each DIRECTORY holds octelium-node and octeliumctl. A node runs on one core; h2load and the upstream share another.
 """
@@ -19,7 +19,7 @@ from statistics import geometric_mean, median
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from upstream import MESSAGE  # noqa: E402
+from upstream import MESSAGE, PACED  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 CORES = sorted(os.sched_getaffinity(0))
@@ -43,6 +43,17 @@ def chat(connections, streams=0, turns=1, share=0.5, **members):
     body = json.dumps({"messages": turn * turns, "model": "fast", "max_tokens": 256, **members}, ensure_ascii=False, separators=(",", ":"))
     headers = (":authority: ai.bench.local", "content-type: application/json")
     return Load("llm", connections, streams, streams > 0, "/v1/chat/completions", body.encode(), headers, share)
+
+
+def agent_turn(scenario, model, service="ai"):
+    """An agent's turn with tools, whose events arrive one by one. TLS is on both sides or on none."""
+    call = {"id": "call_1", "type": "function", "function": {"name": "read", "arguments": '{"path":"main.py"}'}}
+    step = [{"role": "assistant", "content": None, "tool_calls": [call]},
+            {"role": "tool", "tool_call_id": "call_1", "content": 'def main():\n\tprint("café")\n' * 60}]
+    messages = [{"role": "system", "content": f"Think {PACED}."}, {"role": "user", "content": "Fix the test."}, *step * 10]
+    tools = [{"type": "function", "function": {"name": "read", "description": "Reads a file.", "parameters": {"type": "object"}}}]
+    load = chat(16, share=0.05, model=model, messages=messages, tools=tools, stream=True, stream_options={"include_usage": True})
+    return load._replace(scenario=scenario, is_tls=scenario == "turntls", headers=(f":authority: {service}.bench.local", *load.headers[1:]))
 
 
 def mcp(service, method, share, **params):
@@ -79,12 +90,14 @@ TRAINED = [
     Load("h1", 2, 2, True, path="/large", share=0.01),
     Load("token", is_tls=True, path="/api/items?page=2", headers=BROWSER, share=0.5),
     Load("token", 4, 10, True, path="/api/items?page=2", headers=BROWSER),
+    Load("defaults"),
     Load("h2up", share=0.5),
     Load("grpc", 4, 10, True, path="/bench.Echo/Call", body=MESSAGE, headers=GRPC, share=0.5),
     Load("hdr", headers=("x-drop-me: 1",), share=0.5),
     Load("hosts", headers=(":authority: h500.bench.local",), share=0.5),
     Load("paths", path="/svc500/b/1024", share=0.5),
     Load("rl", headers=("x-api-key: client",), share=0.25),
+    Load("rldeny", headers=("x-api-key: client",), share=0.5),
     Load("smooth", headers=("x-api-key: client",), share=0.25),
     Load("smoothdeny", headers=("x-api-key: client",), share=0.5),
     Load("cache", share=0.25),
@@ -93,11 +106,16 @@ TRAINED = [
     chat(4, share=0.25, stream=True),
     chat(4, 10, share=0.1, stream=True, stream_options={"include_usage": True}),
     chat(4, turns=100, share=0.02, stream=True),
+    chat(1, turns=2000, share=0.001),
+    chat(32)._replace(scenario="turn"),
+    chat(32)._replace(scenario="turntls", is_tls=True),
+    *(agent_turn(scenario, model) for scenario in ("turn", "turntls") for model in ("fast", "translated")),
+    *(agent_turn(scenario, "fast", "plain") for scenario in ("turn", "turntls")),
     mcp("few", "tools/call", 0.5, name="few-tool_0", arguments={"owner": "example-org", "body": "It hasn't arrived. " * 40}),
     mcp("many", "tools/list", 0.05),
 ]
 # These nodes write access records while they are trained.
-LOGGED = {"token", "hdr", "rl", "llm", "mcp"}
+LOGGED = {"token", "hdr", "rl", "llm", "turn", "turntls", "mcp"}
 
 
 def free_ports():
@@ -124,7 +142,7 @@ class Node(NamedTuple):
         headers = list(load.headers)
         if not any(header.startswith(":authority") for header in headers):
             headers.append(":authority: bench.local")
-        if load.scenario in ("token", "llm", "mcp"):
+        if (self.directory / "tokens.json").exists():
             headers.append("authorization: Bearer " + json.loads((self.directory / "tokens.json").read_text())["good"])
         command += [f"--header={header}" for header in headers]
         if load.body:
@@ -136,7 +154,7 @@ class Node(NamedTuple):
         used = self.cpu_ns() - before
         # A gRPC error has status 200, and no body.
         found = re.search(r"status codes: (\d+) 2xx.*\((\d+)\) data", output, re.DOTALL)
-        if load.scenario == "smoothdeny":
+        if load.scenario in ("rldeny", "smoothdeny"):
             is_right = bool(found) and int(found[1]) < requests and f"{requests - int(found[1])} 4xx" in output
         else:
             is_right = bool(found) and int(found[1]) == requests and int(found[2]) >= requests * len(MESSAGE)
@@ -154,7 +172,8 @@ def started(binaries, scenario, upstream, is_logged=False, variables=()):
         log = directory / "node.log"
         with log.open("w") as file:
             process = subprocess.Popen([sys.executable, HERE / "compare/start.py", scenario, *map(str, ports), upstream, directory],
-                                       env=os.environ | environment, stderr=file, preexec_fn=lambda: os.sched_setaffinity(0, CORES[:1]))
+                                       env=os.environ | environment, stdout=subprocess.DEVNULL, stderr=file,
+                                       preexec_fn=lambda: os.sched_setaffinity(0, CORES[:1]))
         try:
             deadline = time.monotonic() + 120
             while not all(map(is_listening, ports)):
@@ -181,10 +200,31 @@ def is_listening(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@contextmanager
+def started_upstream(*certificate):
+    command = [sys.executable, HERE / "upstream.py", *certificate]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as upstream:
+        yield f"127.0.0.1:{int(upstream.stdout.readline())}"
+
+
+@contextmanager
+def started_for_training(binaries, scenario, upstream):
+    variables = {}
+    with ExitStack() as stack:
+        if scenario == "turntls":
+            certificate = stack.enter_context(tempfile.TemporaryDirectory()) + "/certificate"
+            subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-out", certificate, "-keyout", f"{certificate}.key",
+                            "-subj", "/CN=upstream", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"],
+                           capture_output=True, check=True)
+            upstream = stack.enter_context(started_upstream(certificate, f"{certificate}.key"))
+            variables["SSL_CERT_FILE"] = certificate
+        yield stack.enter_context(started(binaries, scenario, upstream, scenario in LOGGED, variables))
+
+
 def train(options, upstream):
     for scenario in dict.fromkeys(load.scenario for load in TRAINED):
         print(f"training on {scenario}", file=sys.stderr)
-        with started(options.binaries, scenario, upstream, scenario in LOGGED) as node:
+        with started_for_training(options.binaries, scenario, upstream) as node:
             for load in TRAINED:
                 if load.scenario == scenario:
                     node.ask(load, options.requests)
@@ -229,8 +269,8 @@ def main():
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     os.sched_setaffinity(0, CORES[-1:])
-    with subprocess.Popen([sys.executable, HERE / "upstream.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as upstream:
-        options.function(options, f"127.0.0.1:{int(upstream.stdout.readline())}")
+    with started_upstream() as upstream:
+        options.function(options, upstream)
 
 
 if __name__ == "__main__":

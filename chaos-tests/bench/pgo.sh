@@ -5,7 +5,8 @@
 #     chaos-tests/bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
 #
 # The packages go to target/packages, and their programs to target/pgo/release. ROUNDS (default 10) sets the rounds of the comparison;
-# 0 leaves it out. Needs the toolchain's component llvm-tools, h2load (Debian package nghttp2-client) and what packaging/build needs.
+# 0 leaves it out. Needs the toolchain's component llvm-tools, h2load (Debian package nghttp2-client), openssl and what
+# packaging/build needs.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
@@ -19,6 +20,7 @@ rounds=${ROUNDS:-10}
 profdata=$(cd "$root" && rustc --print target-libdir)/../bin/llvm-profdata
 [ -x "$profdata" ] || fail "there is no llvm-profdata: rustup component add llvm-tools"
 command -v h2load >/dev/null || fail "there is no h2load: install nghttp2-client"
+command -v openssl >/dev/null || fail "there is no openssl: install it"
 command -v objcopy >/dev/null || fail "there is no objcopy: install binutils"
 target=$(cargo metadata --format-version=1 --no-deps | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')
 out=$target/pgo

@@ -4,13 +4,16 @@
 Every response has 1 KiB, or 1 MiB for /large over HTTP/1.1. Over HTTP/2 it doesn't decode headers: a request with a body is taken for a
 gRPC call, and gets trailers. It ends when its standard input does.
 
-Over HTTP/1.1, /v1/chat/completions responds like a language model, with a stream if the request says so, and /few/mcp
-and /many/mcp like MCP servers.
+Over HTTP/1.1, /v1/chat/completions responds like a language model, with a stream if the request says so, /v1/messages with Anthropic's
+stream, and /few/mcp and /many/mcp like MCP servers. A stream pauses after each event if the prompt has the word in PACED.
+
+With a certificate and its key as arguments, it speaks HTTP/1.1 over TLS.
 """
 import asyncio
 import collections
 import json
 import re
+import ssl
 import struct
 import sys
 
@@ -22,6 +25,8 @@ DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
 STATUS_200 = b"\x88"
 WINDOW_BYTES = 2**24
+PACED = "slowly"
+PAUSE_SECONDS = 0.001
 
 
 def response(body, kind="text/plain"):
@@ -36,7 +41,9 @@ def chat(choice=None, **members):
 
 def chunked_events(events):
     head = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
-    chunks = [b"%x\r\ndata: %b\n\n\r\n" % (len(event) + 8, event.encode()) for event in events]
+    texts = [f"data: {one}\n\n" if isinstance(one, str) else f"event: {one['type']}\ndata: {json.dumps(one, separators=(',', ':'))}\n\n"
+             for one in events]
+    chunks = [b"%x\r\n%b\r\n" % (len(text), text.encode()) for text in texts]
     return [head, *chunks, b"0\r\n\r\n"]
 
 
@@ -44,10 +51,20 @@ USAGE = {"prompt_tokens": 250, "completion_tokens": 20, "total_tokens": 270, "pr
 CHAT = response(chat({"message": {"role": "assistant", "content": "word " * 200}, "finish_reason": "stop"}, usage=USAGE).encode(), "application/json")
 CHAT_STREAM = chunked_events([chat({"delta": {"role": "assistant", "content": ""}}), *[chat({"delta": {"content": "word "}}, usage=None)] * 20,
                               chat({"delta": {}, "finish_reason": "stop"}), chat(usage=USAGE), "[DONE]"])
+MESSAGE_STREAM = chunked_events([
+    {"type": "message_start", "message": {"id": "msg_0123456789", "type": "message", "role": "assistant", "model": "small", "content": [],
+                                          "usage": {"input_tokens": 250, "output_tokens": 1}}},
+    {"type": "content_block_start", "index": 0, "content_block": {"type": "text", "text": ""}},
+    *[{"type": "content_block_delta", "index": 0, "delta": {"type": "text_delta", "text": "word "}}] * 20,
+    {"type": "content_block_stop", "index": 0},
+    {"type": "message_delta", "delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": 20}},
+    {"type": "message_stop"},
+])
 
 
 def mcp(request, tools):
-    tool = {"description": "Creates an issue. " * 8, "inputSchema": {"type": "object"}, "annotations": {"readOnlyHint": False}}
+    schema = {"type": "object", "properties": {name: {"type": "string"} for name in ("body", "owner", "title")}}
+    tool = {"description": "Creates an issue. " * 8, "inputSchema": schema, "annotations": {"readOnlyHint": False}}
     result = {"resultType": "complete"}
     if request["method"] == "tools/call":
         result["content"] = [{"type": "text", "text": "word " * 200}]
@@ -87,14 +104,21 @@ class Connection(asyncio.Protocol):
                 if len(self.buffer) < end:
                     return
             if self.buffer.startswith(b"POST /v1/chat/completions "):
-                for part in CHAT_STREAM if b'"stream"' in self.buffer[:end] else [CHAT]:
-                    self.transport.write(part)
+                self.send(CHAT_STREAM if b'"stream"' in self.buffer[:end] else [CHAT], PACED.encode() in self.buffer[:end])
+            elif self.buffer.startswith(b"POST /v1/messages "):
+                self.send(MESSAGE_STREAM, PACED.encode() in self.buffer[:end])
             elif self.buffer.startswith((b"POST /few/mcp ", b"POST /many/mcp ")):
                 head, _, body = self.buffer[:end].partition(b"\r\n\r\n")
                 self.transport.write(mcp(json.loads(body), 100 if b"/many/" in head else 1))
             else:
                 self.transport.write(self.LARGE_RESPONSE if self.buffer.startswith(b"GET /large ") else self.SMALL_RESPONSE)
             self.buffer = self.buffer[end:]
+
+    def send(self, parts, is_paced):
+        for part in parts[:1] if is_paced else parts:
+            self.transport.write(part)
+        if is_paced and parts[1:]:
+            asyncio.get_running_loop().call_later(PAUSE_SECONDS, self.send, parts[1:], is_paced)
 
     def read_http2(self):
         out, at = [], 0
@@ -138,7 +162,11 @@ class Connection(asyncio.Protocol):
 
 
 async def main():
-    server = await asyncio.get_running_loop().create_server(Connection, "127.0.0.1", 0, backlog=1024)
+    context = None
+    if sys.argv[1:]:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*sys.argv[1:])
+    server = await asyncio.get_running_loop().create_server(Connection, "127.0.0.1", 0, backlog=1024, ssl=context)
     print(server.sockets[0].getsockname()[1], flush=True)
     await asyncio.to_thread(sys.stdin.read)
 

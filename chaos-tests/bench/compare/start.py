@@ -25,6 +25,8 @@ ROUTES = 1000
 # The scenario llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect.
 WITH_KEY = ("key", "imported", "dialect")
 SHORT_FORM = ("short", "page")
+# The scenario llm with turn.yaml, by the scheme of its providers.
+TURNS = {"turn": "http://", "turntls": "https://"}
 
 
 def service(name, upstream, **spec):
@@ -117,6 +119,11 @@ def resources(scenario, upstream):
         *callers, services = resources("llm", upstream)
         dialect = "      dialect: LITELLM\n" if scenario == "dialect" else ""
         return [*callers, services.replace("    llm:\n", "    llm:\n" + dialect)]
+    if scenario in TURNS:
+        *callers, services = resources("llm", upstream)
+        with open(os.path.join(HERE, "turn.yaml")) as file:
+            texts = [services.rpartition("---")[0], file.read().replace("UPSTREAM", upstream)]
+        return callers + [text.replace("http://", TURNS[scenario]) for text in texts]
     if scenario in ("llm", "mcp"):
         with open(os.path.join(HERE, f"{scenario}.yaml")) as file:
             return identities([("good", ["dev"]), ("other", [])]) + [file.read().replace("UPSTREAM", upstream)]
@@ -216,7 +223,7 @@ def main():
         wait(spare, first)
         documents = "\n---\n".join(one if isinstance(one, str) else json.dumps(one) for one in resources(scenario, upstream))
         ctl(directory, data, spare_tls, "apply", "-", stdin=documents)
-        if scenario in ("token", "llm", "mcp", *SHORT_FORM):
+        if scenario in ("token", "llm", "mcp", *TURNS, *SHORT_FORM):
             tokens(directory, data, spare, spare_tls)
         if scenario in WITH_KEY:
             api_key(directory, data, spare_tls, scenario == "imported")
