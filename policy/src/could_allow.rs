@@ -1,5 +1,7 @@
 //! Tells whether a caller could be allowed to use a Service at all, before there is a request. Used to list a User's Services.
 
+use smallvec::{SmallVec, smallvec};
+
 use crate::{
     Budget, Context, Effect, EvalError, Policy,
     evaluate::AllowingTeams,
@@ -55,11 +57,12 @@ fn first_effect<'p>(
     has_input: bool,
 ) -> Option<Effect> {
     let mut budget = Budget::new();
-    let policies: Vec<&Policy> = policies.map(|policy| policy.for_context(ctx)).collect();
+    let policies: SmallVec<[&Policy; 8]> = policies.map(|policy| policy.for_context(ctx)).collect();
     // Evaluated when the first rule of a policy is reached, as in `decide`, so that it costs no more.
-    let mut enforced: Vec<Option<Option<EnforcedRules>>> = vec![None; policies.len()];
+    let mut enforced: SmallVec<[Option<Option<EnforcedRules>>; 8]> = smallvec![None; policies.len()];
     let mut teams = AllowingTeams::default();
-    for slot in 0..SLOTS {
+    let used_slots = policies.iter().fold(0, |used, policy| used | policy.used_slots());
+    for slot in (0..SLOTS).filter(|slot| used_slots & (1 << slot) != 0) {
         for (policy, counts) in policies.iter().zip(&mut enforced) {
             if policy.used_slots() & (1 << slot) == 0 {
                 continue;

@@ -1,10 +1,13 @@
 //! JSON texts. A key that stands twice is refused: others could read another one of them.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::{Map, Value};
+
+/// So many keys are compared sooner than they are put into a set.
+const FEW_KEYS: usize = 16;
 
 impl Value {
     /// Parses a JSON object. Numbers are as in [`Value::from_json`].
@@ -72,16 +75,36 @@ impl<'de> Visitor<'de> for Any {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let mut map = BTreeMap::new();
-        while let Some(key) = entries.next_key::<String>()? {
+        let mut map: Vec<(Arc<str>, Value)> = Vec::new();
+        let mut further_keys = BTreeSet::new();
+        while let Some(Value::String(key)) = entries.next_key_seed(Any)? {
             let value = entries.next_value_seed(Any)?;
-            if map.contains_key(&key) {
+            let is_repeated = map.iter().take(FEW_KEYS).any(|(known, _)| *known == key)
+                || map.len() >= FEW_KEYS && !further_keys.insert(key.clone());
+            if is_repeated {
                 // A text belongs in no log: a long key is cut.
                 let shown: String = key.chars().take(64).collect();
                 return Err(Error::custom(format!("the key {shown:?} appears twice")));
             }
-            map.insert(key, value);
+            map.push((key, value));
         }
-        Ok(Value::Map(Arc::new(map.into_iter().collect::<Map>())))
+
+        map.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(Value::Map(Arc::new(Map(map.into()))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_key_is_found_and_none_may_be_repeated() {
+        let members: String = (0..2 * FEW_KEYS).rev().map(|number| format!(r#""{number}":true,"#)).collect();
+        let ending_in = |key: &str| Value::parse_object(format!(r#"{{{members}"{key}":true}}"#).as_bytes());
+        let Ok(Value::Map(map)) = ending_in("last") else { panic!("no map") };
+        for key in (0..2 * FEW_KEYS).map(|number| number.to_string()) {
+            assert!(map.get(&key).is_some() && ending_in(&key).is_err(), "{key}");
+        }
     }
 }
