@@ -1,6 +1,6 @@
 //! One JSON-RPC message, of a client or a server.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use octelium_json::{self as json, edit};
@@ -48,8 +48,8 @@ pub struct Message {
     pub kind: Kind,
     /// [`Method::Other`] for a response.
     pub method: Method,
-    /// By the numbers of the members.
-    spans: [Range<u32>; OF_RESULT + RESULT.len()],
+    /// By the numbers of the members. On the heap, as a message is moved through many futures.
+    spans: Arc<[Range<u32>; OF_RESULT + RESULT.len()]>,
 }
 
 /// What the gateway reads of `params._meta`.
@@ -180,7 +180,7 @@ impl Message {
             return Err(Fault::new(INVALID_PARAMS, "`params` must be an object"));
         }
         let method = method.map_or(Method::Other, |name| Method::named(&name));
-        Ok(Self { bytes, kind, method, spans })
+        Ok(Self { bytes, kind, method, spans: Arc::new(spans) })
     }
 
     /// The ID of what may be no valid message, as JSON; empty if it has none.

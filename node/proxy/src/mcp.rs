@@ -55,7 +55,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
+use http::{StatusCode, header};
 use octelium_actors::{
     access::{AccessDecision, Reason},
     router::{EffectiveConfig, mcp::Servers},
@@ -214,7 +214,7 @@ impl Done {
     fn into_response(self) -> Response {
         let mut response = Response::new(self.status);
         if !self.body.is_empty() {
-            response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
+            response.headers.append_own(&header::CONTENT_TYPE, "application/json");
         }
         Response { body: Body::full(self.body), ..response }
     }

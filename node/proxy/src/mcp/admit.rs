@@ -131,11 +131,13 @@ pub(crate) async fn read(
     if let Some(endpoint) = service.endpoint.as_deref().filter(|endpoint| *endpoint != request.path()) {
         return Err(Rejection::new(Code::NotFound, format!("the MCP endpoint of this Service is {endpoint}")));
     }
-    let is_legacy = request.headers.contains_key(headers::SESSION)
-        && request.headers.get(headers::VERSION) != Some(Version::MODERN.name().as_bytes());
+    let is_legacy = || {
+        request.headers.contains_key(headers::SESSION)
+            && request.headers.get(headers::VERSION) != Some(Version::MODERN.name().as_bytes())
+    };
     match request.method {
         http::Method::POST => read_message(call, exchange, service).await?,
-        http::Method::GET | http::Method::DELETE if is_legacy => {}
+        http::Method::GET | http::Method::DELETE if is_legacy() => {}
         _ => {
             return Err(Rejection::new(
                 Code::MethodNotAllowed,
@@ -218,23 +220,27 @@ async fn read_message(call: &Call, exchange: &mut Exchange, service: &McpService
 
 pub(crate) async fn parse(request: &Request, bytes: &Bytes) -> Result<Result<Message, Fault>, Rejection> {
     let owned = bytes.clone();
-    body::offload(request.owner(), bytes, move |_| Message::read(owned)).await
+    if bytes.len() <= body::INLINE_BYTES_MAX {
+        return Ok(Message::read(owned));
+    }
+    Box::pin(body::offload_work(request.owner(), bytes.len(), move || Message::read(owned))).await
 }
 
 fn sent(all: &Headers) -> Result<Sent<'_>, Fault> {
-    let one = |name| {
-        let mut values = all.get_all(name);
-        match (values.next(), values.next()) {
-            (value, None) => Ok(value),
-            _ => Err(Fault::new(HEADER_MISMATCH, format!("the header `{name}` appears twice"))),
+    let mut sent = Sent::default();
+    for (name, value) in all.iter() {
+        let slot = match name {
+            _ if name == headers::VERSION.as_bytes() => &mut sent.version,
+            _ if name == headers::METHOD.as_bytes() => &mut sent.method,
+            _ if name == headers::NAME.as_bytes() => &mut sent.name,
+            _ if name == headers::SESSION.as_bytes() => &mut sent.session,
+            _ => continue,
+        };
+        if slot.replace(value).is_some() {
+            return Err(Fault::new(HEADER_MISMATCH, format!("the header `{}` appears twice", name.escape_ascii())));
         }
-    };
-    Ok(Sent {
-        version: one(headers::VERSION)?,
-        method: one(headers::METHOD)?,
-        name: one(headers::NAME)?,
-        session: one(headers::SESSION)?,
-    })
+    }
+    Ok(sent)
 }
 
 /// Returns the session's version.

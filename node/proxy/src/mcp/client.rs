@@ -90,9 +90,12 @@ pub(super) struct Outgoing<'a> {
     pub is_callers: bool,
 }
 
+/// In any spelling. Each of `beginnings` starts with a letter, which has only one.
+#[inline]
 fn begins_with_any(name: &[u8], beginnings: &[&str]) -> bool {
-    beginnings.iter().any(|start| {
-        name.len() >= start.len() && normalized_name(name).zip(start.bytes()).all(|(own, other)| own == other)
+    let candidates = beginnings.iter().map(|start| start.as_bytes());
+    candidates.filter(|start| start.first() == name.first()).any(|start| {
+        name.get(..start.len()).is_some_and(|own| own == start || normalized_name(own).eq(start.iter().copied()))
     })
 }
 
@@ -105,11 +108,9 @@ impl Client {
     pub fn new(cx: RouteContext<'_>, exchange: &Exchange, call: Rc<Call>, servers: &Arc<Servers>) -> Rc<Self> {
         let RouteContext { proxy, route, routes } = cx;
         let edits = &exchange.outcome.effects.edits;
-        let mut request = exchange::Request {
-            timeline: exchange.request.timeline.share(),
-            wants_upgrade: false,
-            ..exchange.request.copy()
-        };
+        let mut request = exchange.request.copy();
+        request.timeline = exchange.request.timeline.share();
+        request.wants_upgrade = false;
         edits.apply(&mut request.headers);
         if servers.is_federated {
             // One server's cookies are none of another's business.
@@ -363,8 +364,8 @@ impl Client {
         let mut lookup = Lookup::begin(server, &outgoing.method);
         for _ in 0..ATTEMPTS_MAX {
             let is_named = server.needs_caller.load(Relaxed);
-            let outcome = Outcome { is_background: !outgoing.is_callers, ..Outcome::default() };
-            let mut exchange = Exchange { outcome, ..Exchange::child(self.request.copy(), self.caller.clone()) };
+            let mut exchange = Exchange::child(self.request.copy(), self.caller.clone());
+            exchange.outcome.is_background = !outgoing.is_callers;
             self.call.asking.replace(Some(server.name.clone()));
             let switched = header_rules::switch_config(&mut exchange, &self.route, config);
             self.call.asking.take();
@@ -475,11 +476,11 @@ impl Client {
             all.retain(|name, _| !begins_with_any(name, IMPERSONAL));
             all.append(&header::USER_AGENT, &HeaderValue::from_static("octelium"));
         }
-        all.append(&header::ACCEPT, &HeaderValue::from_static("application/json, text/event-stream"));
-        all.append(&header::ACCEPT_ENCODING, &HeaderValue::from_static("identity"));
-        all.append(headers::VERSION, &HeaderValue::from_static(link.version.name()));
+        all.append_own(&header::ACCEPT, "application/json, text/event-stream");
+        all.append_own(&header::ACCEPT_ENCODING, "identity");
+        all.append_valid(headers::VERSION.as_bytes(), link.version.name().as_bytes());
         if !outgoing.body.is_empty() {
-            all.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
+            all.append_own(&header::CONTENT_TYPE, "application/json");
         }
         if !link.session.is_empty() {
             all.try_append(&HeaderName::from_static(headers::SESSION), &link.session);

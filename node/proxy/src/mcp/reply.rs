@@ -166,6 +166,9 @@ impl Reply {
 
     /// Reads the end of a response of which nothing more is needed.
     pub fn drain(&mut self) {
+        if self.body.as_whole().is_some() {
+            return;
+        }
         let mut draining = Box::pin(std::mem::take(&mut self.body).collect(ERROR_BYTES_MAX));
         if draining.as_mut().now_or_never().is_none() {
             tokio::task::spawn_local(timeout(DRAIN_TIMEOUT, draining));

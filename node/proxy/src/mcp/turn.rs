@@ -57,9 +57,9 @@ impl Drop for Cancellation {
 pub(super) fn mirrored(link: &Link, method: &str, name: &str) -> Headers {
     let mut all = Headers::new();
     if link.version.is_modern() {
-        all.try_append(&HeaderName::from_static(headers::METHOD), method.as_bytes());
+        all.try_append(&const { HeaderName::from_static(headers::METHOD) }, method.as_bytes());
         if !name.is_empty() {
-            all.try_append(&HeaderName::from_static(headers::NAME), headers::encode(name).as_bytes());
+            all.append_valid(headers::NAME.as_bytes(), headers::encode(name).as_bytes());
         }
     }
     all
