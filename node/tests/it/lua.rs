@@ -337,11 +337,13 @@ async fn the_next_request_sees_nothing_that_a_script_wrote_into_ctx() {
         "table.insert(t, 1)",
         "setmetatable(t, { __index = { mark = 1 } })",
         "setmetatable({}, { __newindex = t }).mark = 1",
+        "ctx.request = { http = http, mark = 1 } t.mark = 1",
     ] {
         let script = format!(
             "local http = ctx.request.http
              local t = ({{ ctx, ctx.request, http, http.headers }})[tonumber(req.getQueryParam('level'))]
              assert(t.mark == nil and http.uri == req.getRequestHeader('x-uri'))
+             assert(not (getmetatable or t.link or t.__index or t.__metatable))
              if http.path == '/write' then {write} assert(t.mark or t[1]) assert(ctx.request.http == http) end
              if http.path == '/index' then assert(t[1] == nil) end"
         );

@@ -7,7 +7,7 @@ use std::{ffi::c_void, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use hashbrown::HashMap;
-use mlua::{Error, IntoLua, Lua, LuaString, Nil, Result, Table, Value};
+use mlua::{Error, Function, IntoLua, Lua, LuaString, Nil, Result, Table, Value};
 use octelium_policy::{self as policy, Context, Request};
 
 use super::{
@@ -44,7 +44,7 @@ pub struct Tables {
 }
 
 /// The tables on the way to `http`, which nearly every script takes. They hold nothing of a request until one of them is
-/// expanded, so they serve the thread's next request too. `prelude.luau` goes from one to the next without a call of Rust.
+/// expanded, so they serve the thread's next request too. `prelude.luau` goes from one to the next without a call.
 struct Outer {
     is_grpc: bool,
     is_expanded: bool,
@@ -76,14 +76,12 @@ impl Tables {
 pub struct Ctx {
     /// Their metatable.
     pub lazy: Table,
-    /// For each of the [`Outer`] tables, the next one under its key. Its keys are weak.
-    pub links: Table,
     pub json: Json,
 }
 
 impl Ctx {
     pub fn new(lua: &Lua) -> Result<Self> {
-        Ok(Self { lazy: lua.create_table()?, links: lua.create_table()?, json: Json::new(lua)? })
+        Ok(Self { lazy: lua.create_table()?, json: Json::new(lua)? })
     }
 
     /// The argument of the hooks.
@@ -94,7 +92,7 @@ impl Ctx {
             for (key, node) in way.into_iter().filter(|(key, _)| is_grpc || *key != "grpc") {
                 let table = self.lazy_table(lua)?;
                 if let Some((_, _, parent, _)) = outer.tables.last() {
-                    self.links.raw_set(parent, lua.create_table_from([(key, &table)])?)?;
+                    self.lazy.raw_get::<Function>("link")?.call::<()>((parent, key, &table))?;
                 }
                 outer.tables.push((key, node, table.clone(), table.to_pointer()));
             }
@@ -110,6 +108,8 @@ impl Ctx {
 
     /// The `__index` of lazy tables.
     pub fn index(&self, lua: &Lua, table: &Table, key: Value) -> Result<Value> {
+        // Luau calls a metamethod without an interrupt.
+        meter::step(lua)?;
         match key {
             Value::String(key) => {
                 self.build(lua, table, |builder, node, context| builder.child(table, node, key, context))
@@ -120,7 +120,8 @@ impl Ctx {
 
     /// Turns a lazy table into an ordinary one. Other tables stay as they are.
     pub fn expand(&self, lua: &Lua, table: &Table) -> Result<()> {
-        if table.metatable().as_ref() != Some(&self.lazy) {
+        let Some(metatable) = table.metatable() else { return Ok(()) };
+        if metatable != self.lazy && metatable.raw_get::<Value>("__metatable")?.as_table() != Some(&self.lazy) {
             return Ok(());
         }
         self.build(lua, table, |builder, node, context| {
@@ -128,8 +129,6 @@ impl Ctx {
                 (node, &mut builder.tables.outer)
             {
                 outer.is_expanded = true;
-                // Luau holds the values of a weak table even if only they lead to their keys, as they may from now on.
-                outer.tables.iter().try_for_each(|(_, _, table, _)| self.links.raw_set(table, Nil))?;
             }
             if let Node::List(items) = node {
                 for item in items.iter() {

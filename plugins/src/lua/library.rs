@@ -67,7 +67,6 @@ pub fn host(lua: &Lua, ctx: &Rc<Ctx>) -> Result<Table> {
     host.raw_set("jsonMetatable", &ctx.json.lazy)?;
     host.raw_set("literalsKey", json::LITERALS)?;
     host.raw_set("ctxMetatable", &ctx.lazy)?;
-    host.raw_set("ctxLinks", &ctx.links)?;
     host.raw_set("regexp", regexp::module(lua)?)?;
     host.raw_set("seed", uuid::Uuid::new_v4().as_fields().0.cast_signed())?;
     Ok(host)
@@ -134,7 +133,10 @@ impl Deref for Text {
 
 impl FromLua for Text {
     fn from_lua(value: Value, lua: &Lua) -> Result<Self> {
-        let bytes = BorrowedBytes::from_lua(value, lua)?;
+        let bytes = match &value {
+            Value::String(text) => text.as_bytes(),
+            _ => BorrowedBytes::from_lua(value, lua)?,
+        };
         check_length(bytes.len()).map(|()| Self(bytes))
     }
 }

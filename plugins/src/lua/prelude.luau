@@ -54,11 +54,18 @@ for metatable in expanders do
   end
 end
 
-local ctxLinks, indexCtx = setmetatable(host.ctxLinks, { __mode = "k" }), host.indexCtx
+local ctxMetatable, indexCtx = host.ctxMetatable, host.indexCtx
+ctxMetatable.__index = indexCtx
 
-function host.ctxMetatable.__index(t, key)
-  local links = ctxLinks[t]
-  return links and links[key] or indexCtx(t, key)
+-- Lets Luau find `parent[key]` without calling a function. To `getmetatable`, `parent` remains a lazy table like any other.
+function ctxMetatable.link(parent, key, child)
+  local function otherMember(_, other)
+    return indexCtx(parent, other)
+  end
+  local metatable = table.clone(ctxMetatable)
+  metatable.__metatable = ctxMetatable
+  metatable.__index = setmetatable({ [key] = child }, { __index = otherMember })
+  setmetatable(parent, metatable)
 end
 
 -- The standard library -----------------------------------------------------------------------------------------------
@@ -357,6 +364,7 @@ freeze(globals)
 -- Hooks --------------------------------------------------------------------------------------------------------------
 
 local inheritsGlobals = { __index = globals }
+local setfenv, setmetatable = setfenv, setmetatable
 
 -- The top level runs again for each request, so its locals and closures are as fresh as its globals.
 local function serve(main, ctx)
