@@ -334,6 +334,16 @@ impl Replica {
         self.inner.raft.metrics().borrow_watched().state == ServerState::Leader
     }
 
+    /// Waits until [`Self::is_leader`] has this value, or the replica has stopped.
+    pub async fn wait_for_leadership(&self, is_leader: bool) {
+        let mut server = self.inner.raft.server_metrics();
+        while (server.borrow_watched().state == ServerState::Leader) != is_leader {
+            if server.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Raft looks at its clock for heartbeats and elections: a leader without anybody else has neither, and isn't woken for them.
     pub(crate) fn set_ticks(&self) {
         let is_sole = {

@@ -438,7 +438,9 @@ impl Replica {
     /// Waits until the replica can't work any more, and tells why. Never returns after [`Self::close`].
     pub async fn failed(&self) -> String {
         let mut storage = self.inner.storage.failed.subscribe();
-        let mut metrics = self.inner.raft.metrics();
+        let metrics = self.inner.raft.metrics();
+        // This channel closes with Raft's task too, but doesn't change with every message.
+        let mut server = self.inner.raft.server_metrics();
         let mut is_reverted = self.inner.is_reverted.subscribe();
         loop {
             if let Some(reason) = storage.borrow_and_update().clone() {
@@ -447,24 +449,18 @@ impl Replica {
             if *is_reverted.borrow_and_update() {
                 return Error::Reverted.to_string();
             }
-            let stopped = match &metrics.borrow_watched().running_state {
-                Ok(()) => None,
-                Err(error) => Some(error.to_string()),
-            };
-            if let Some(reason) = stopped
-                && !self.inner.closed.load(Ordering::Acquire)
-            {
-                return reason;
-            }
             tokio::select! {
                 // The senders live as long as this handle.
                 _ = storage.changed() => {}
                 _ = is_reverted.changed() => {}
-                changed = metrics.changed() => if changed.is_err() {
+                changed = server.changed() => if changed.is_err() {
                     if self.inner.closed.load(Ordering::Acquire) {
                         return std::future::pending().await;
                     }
-                    return "the consensus task ended".to_owned();
+                    return match &metrics.borrow_watched().running_state {
+                        Ok(()) => "the consensus task ended".to_owned(),
+                        Err(error) => error.to_string(),
+                    };
                 }
             }
         }

@@ -22,8 +22,7 @@ use crate::{
     tasks::{Monitor, Tasks},
 };
 
-/// How often a node checks whether it leads.
-const CHECK_EVERY: Duration = Duration::from_millis(200);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// What the settings ask the leader to do.
 pub struct Operator {
@@ -95,18 +94,14 @@ impl Operator {
         let _standby = self.stand_by(&monitor);
         // First, so that no order follows the settings of an earlier start.
         self.acme.announce(&control).await;
-        let mut tick = tokio::time::interval(CHECK_EVERY);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            tick.tick().await;
+            replica.wait_for_leadership(true).await;
             // A new leader may not have applied its whole log yet, and would delete what it doesn't know of.
-            if !replica.is_leader() || replica.confirm().await.is_err() {
-                continue;
+            if replica.is_leader() && replica.confirm().await.is_ok() {
+                let _controllers = self.start(&replica, &control, &monitor);
+                replica.wait_for_leadership(false).await;
             }
-            let _controllers = self.start(&replica, &control, &monitor);
-            while replica.is_leader() {
-                tick.tick().await;
-            }
+            tokio::time::sleep(RETRY_AFTER).await;
         }
     }
 
