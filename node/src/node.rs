@@ -78,13 +78,14 @@ impl Node {
     pub async fn start(config: &Config) -> Result<Self> {
         let data_dir = config.data_dir.clone();
         let last_uses = spawn_blocking(move || octelium_control::LastUsesFile::read(&data_dir)).await?;
+        let prepared = spawn_blocking(octelium_control::prepare);
         // Boxed: the stages are large.
         let mut claimed = Box::pin(claim::start(config)).await?;
         let mut tasks = Tasks::new(&claimed.served.monitor);
-        let prepared = spawn_blocking(octelium_control::prepare);
+        // Otherwise each stored kind would get descriptors of its own, and keep them.
+        prepared.await?;
         let mut replicated = Box::pin(replicate::start(config, &mut claimed, &mut tasks)).await?;
         let plane = Box::pin(control_plane::start(config, &mut claimed, &mut replicated, &mut tasks)).await?;
-        prepared.await?;
         let reserve = octelium_records::reserve::Reserve { free_bytes_min: config.access_log_free_bytes_min };
         plane.control.load_last_uses(last_uses, plane.is_new_cluster, reserve);
         crate::data_dir::start_room::keep(&config.data_dir);

@@ -47,15 +47,16 @@ impl Owner {
 
 /// How much each owner holds of one pool.
 pub(crate) struct Shares {
-    services: Box<[AtomicU32]>,
-    callers: Box<[AtomicU32]>,
+    // Most pools are never used.
+    services: LazyLock<Box<[AtomicU32]>>,
+    callers: LazyLock<Box<[AtomicU32]>>,
     little: usize,
 }
 
 impl Shares {
     pub(crate) fn new(pool_size: usize) -> Self {
         let buckets = || (0..2 * BUCKETS).map(|_| AtomicU32::new(0)).collect();
-        Self { services: buckets(), callers: buckets(), little: pool_size.div_ceil(LITTLE) }
+        Self { services: LazyLock::new(buckets), callers: LazyLock::new(buckets), little: pool_size.div_ceil(LITTLE) }
     }
 
     fn buckets(&self, owner: Owner) -> [&AtomicU32; 2] {
