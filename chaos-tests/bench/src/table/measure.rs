@@ -26,6 +26,7 @@ const WARM_UP: Duration = Duration::from_millis(100);
 pub const LATENCY_FACTOR: u32 = 3;
 /// The node's spare threads end after 10 s.
 pub const UNTIL_IDLE: Duration = Duration::from_secs(12);
+const IDLE_WINDOW: Duration = Duration::from_secs(30);
 
 /// The node's figures and the other gateway's, with one entry for each round.
 #[derive(Default)]
@@ -54,6 +55,13 @@ pub async fn row(row: &Row, programs: [&Program; 2], setup: &Setup, options: &Op
         sleep(if row.kind == Kind::IdleMemory { UNTIL_IDLE } else { Duration::from_secs(1) }).await;
         for (index, contender) in contenders.iter().enumerate() {
             figures.values[index].push(memory(row, contender).await.context(side(index))?);
+        }
+        return Ok(figures);
+    }
+    if row.kind == Kind::IdleCpu {
+        sleep(UNTIL_IDLE).await;
+        for (index, contender) in contenders.iter().enumerate() {
+            figures.values[index].push(idle_percent(contender).await.context(side(index))?);
         }
         return Ok(figures);
     }
@@ -106,7 +114,9 @@ async fn window(row: &Row, contender: &Contender, length: Duration) -> Result<Wi
             (latencies.len(), latencies.get(latencies.len() * 999 / 1000).copied().filter(|_| is_paced))
         }
         Kind::Http2 { streams } => (h2load::run(row, streams, contender, [WARM_UP, length], mark)?, None),
-        Kind::IdleMemory | Kind::ConnectionMemory | Kind::FileSize => unreachable!("these rows have no windows"),
+        Kind::IdleMemory | Kind::IdleCpu | Kind::ConnectionMemory | Kind::FileSize => {
+            unreachable!("these rows have no windows")
+        }
     };
     ensure!(requests > 0, "no request got a response");
     let [before, after] = marks.try_into().ok().context("the window has no start or no end")?;
@@ -123,6 +133,12 @@ fn core_seconds() -> Result<f64> {
     let ticks = line.split(' ').map(str::parse).collect::<Result<Vec<f64>, _>>()?;
     // user, nice, system, irq, softirq and steal
     Ok([0, 1, 2, 5, 6, 7].iter().filter_map(|column| ticks.get(*column)).sum::<f64>() / 100.0)
+}
+
+async fn idle_percent(contender: &Contender) -> Result<f64> {
+    let before = contender.process.cpu()?;
+    sleep(IDLE_WINDOW).await;
+    Ok(100.0 * (contender.process.cpu()? - before).div_duration_f64(IDLE_WINDOW))
 }
 
 /// Resident MiB, or the KiB that a connection adds after one request.

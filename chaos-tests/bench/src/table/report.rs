@@ -43,6 +43,7 @@ impl Line {
         let figure = |values: &[f64]| match (self.row.kind, median(values)) {
             (Kind::Http1(Pattern::Paced(_)), micros) => format!("{:.2} ms", micros / 1000.0),
             (Kind::Http1(_) | Kind::Http2 { .. }, micros) => format!("{micros:.1} µs"),
+            (Kind::IdleCpu, percent) => format!("{percent:.2} % of a core"),
             (Kind::ConnectionMemory, kib) => format!("{kib:.1} KiB"),
             (Kind::IdleMemory | Kind::FileSize, mib) => format!("{mib:.1} MiB"),
         };

@@ -33,6 +33,8 @@ pub enum Kind {
         streams: usize,
     },
     IdleMemory,
+    /// The percentage of a core that is used without any request.
+    IdleCpu,
     ConnectionMemory,
     FileSize,
 }
@@ -84,6 +86,7 @@ pub const ROWS: &[Row] = &[
     Row { kind: Kind::Http1(Rejected), ..row("smoothdeny", Nginx, "A `SMOOTH` rate limit rejects") },
     Row { connections: 32, kind: Kind::Http1(Paced(4000)), ..plain("p999", Nginx, "Latency: p99.9 at 4,000 requests/s") },
     Row { kind: Kind::IdleMemory, ..plain("idle", HaProxy, "Memory: idle, with one Service") },
+    Row { kind: Kind::IdleCpu, ..plain("idlecpu", Envoy, "CPU: idle, with one Service") },
     Row { connections: 5000, kind: Kind::ConnectionMemory,
         ..plain("conns", HaProxy, "Memory: each of 5,000 idle connections") },
     Row { kind: Kind::FileSize, ..plain("size", Envoy, "Size: the stripped program") },
