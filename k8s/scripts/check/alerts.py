@@ -40,13 +40,23 @@ def promtool(rules: str, tests: list[dict]) -> None:
         run(PROMTOOL, "test", "rules", directory / "tests.yaml")
 
 
+def rules_that_read(series: Series) -> str:
+    """The other rules would take most of the time. Planned work, which gets all rules, shows that none fires without its series."""
+    metrics = {selector.partition("{")[0] for selector in series}
+
+    def keep(rule: re.Match[str]) -> str:
+        return rule[0] if any(metric in rule[0] for metric in metrics) else ""
+
+    return re.sub(r"^( +)- alert: .*\n(\1 .*\n)+", keep, RULES.read_text(), flags=re.MULTILINE)
+
+
 def each_alert_fires_for_its_cause_and_none_for_planned_work() -> None:
     untested = set(re.findall(r"- alert: (\w+)", RULES.read_text())) ^ CASES.keys()
     expect(not untested, f"these alerts lack a rule or a case: {untested}")
-    tests = [unit_test(name, series, OWN, []) for name, series in PLANNED_WORK.items()]
+    promtool(RULES.read_text(), [unit_test(name, series, OWN, []) for name, series in PLANNED_WORK.items()])
     for alert, case in CASES.items():
-        tests += [unit_test(f"{alert} fires", case.firing, OWN, [alert]), unit_test(f"{alert} is quiet", case.quiet, OWN, [])]
-    promtool(RULES.read_text(), tests)
+        tests = [unit_test(f"{alert} fires", case.firing, OWN, [alert]), unit_test(f"{alert} is quiet", case.quiet, OWN, [])]
+        promtool(rules_that_read(case.firing | case.quiet), tests)
 
 
 def a_release_alerts_only_on_its_own_nodes() -> None:
