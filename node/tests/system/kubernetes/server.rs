@@ -97,6 +97,8 @@ impl Server {
         let directory = tempfile::tempdir().unwrap();
         let mut command = std::process::Command::new(TESTENV);
         command.arg("api").env("OCTELIUM_TESTENV_STATE", directory.path()).stdin(Stdio::null()).stdout(Stdio::null());
+        // With one thread, Kubernetes needs an eighth less CPU time.
+        command.env("GOMAXPROCS", "1");
         let mut server = Self {
             supervisor: command.spawn().unwrap(),
             directory,
