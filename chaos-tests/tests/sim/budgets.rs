@@ -52,6 +52,7 @@ fn caught_among(seeds: impl Iterator<Item = u64>, bug: InjectedBug, promise: &st
         InjectedBug::RenewPart => Some(38),
         InjectedBug::EndlessPart => Some(66),
         InjectedBug::UndividedPart => Some(67),
+        InjectedBug::NoRecall => Some(114),
         InjectedBug::ApplyTwice => Some(122),
         InjectedBug::NoFlush => Some(143),
         _ => None,

@@ -18,7 +18,7 @@ fn many_seeds_keep_every_promise() {
 
 #[test]
 fn a_seed_gives_the_same_run_each_time() {
-    for seed in [1, 7, 8, 9] {
+    for seed in by_tier(vec![1, 9], vec![1, 7, 8, 9]) {
         let (first, second) = (run(seed, STEPS, None), run(seed, STEPS, None));
         assert_eq!((first.trace, first.admitted, first.entries), (second.trace, second.admitted, second.entries));
         assert_ne!(first.trace, run(seed + 10, STEPS, None).trace);
