@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{spawn::spawn_blocking, tick};
 pub use octelium_plugins::cache::{Store, may_cache};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -39,7 +39,7 @@ impl Actor for CacheActor {
         if !args.store.is_unused() {
             args.store.clear();
         }
-        myself.send_after(SWEEP_EVERY, || Msg::Sweep);
+        myself.send_after(tick::aligned(SWEEP_EVERY), || Msg::Sweep);
         Ok(args)
     }
 
@@ -57,7 +57,7 @@ impl Actor for CacheActor {
             #[cfg(debug_assertions)]
             Msg::Panic => panic!("injected by a test"),
         }
-        myself.send_after(SWEEP_EVERY, || Msg::Sweep);
+        myself.send_after(tick::aligned(SWEEP_EVERY), || Msg::Sweep);
         Ok(())
     }
 }

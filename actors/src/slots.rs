@@ -35,7 +35,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use octelium_api::level::Level;
-use octelium_consensus::{Freshness, Replica, SealingKey, boot_time_ns, transport::Method};
+use octelium_consensus::{Freshness, Replica, SealingKey, boot_time_ns, tick, transport::Method};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
@@ -191,11 +191,12 @@ impl Slots {
             changed.mark_unchanged();
             let is_idle = self.local.lock().is_empty();
             let leader = replica.leader_and_term().filter(|_| !is_idle || replica.state().level() >= Level::SLOTS);
-            let (report, tick) = (self.local.lock().report(leader), if is_idle { IDLE_TICK } else { TICK });
+            let report = self.local.lock().report(leader);
+            let pause = if is_idle { tick::aligned(IDLE_TICK) } else { TICK };
             match report {
                 Some(report) if self.send(replica, &report).await => {}
-                Some(_) => sleep(tick).await,
-                None => drop(timeout(tick, changed.changed()).await),
+                Some(_) => sleep(pause).await,
+                None => drop(timeout(pause, changed.changed()).await),
             }
         }
     }

@@ -17,6 +17,7 @@ pub mod seal;
 pub mod simulation;
 pub mod spawn;
 pub mod state;
+pub mod tick;
 pub mod transport;
 
 mod compaction;

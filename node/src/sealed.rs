@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use octelium_actors::StateFeed;
-use octelium_consensus::{SealingKey, spawn::spawn_blocking, state::erasures};
+use octelium_consensus::{SealingKey, spawn::spawn_blocking, state::erasures, tick};
 use octelium_control::Control;
 use octelium_http::memory;
 use octelium_records::{
@@ -98,7 +98,7 @@ async fn sweep((store, control): (Arc<Store>, Control)) {
             tracing::warn!(%directory, error, "a sealed store can't free what has expired or was deleted");
         }
         reported = error;
-        tokio::time::sleep(SWEEP_INTERVAL).await;
+        tick::sleep(SWEEP_INTERVAL).await;
     }
 }
 

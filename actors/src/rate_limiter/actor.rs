@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::{Freshness, LeaseRequest, Level, Outcome, Replica, boot_time_ns, spawn::boxed};
+use octelium_consensus::{Freshness, LeaseRequest, Level, Outcome, Replica, boot_time_ns, spawn::boxed, tick};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, rpc::CallResult};
 use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
@@ -159,7 +159,7 @@ impl Actor for RateLimiterActor {
         crate::follow::start(myself.clone(), state.args.feed.clone(), Msg::Follow);
         wake(myself.clone(), state.args.counters.clone());
         state.arm(&myself);
-        myself.send_after(LOOK_EVERY, || Msg::Look);
+        myself.send_after(tick::aligned(LOOK_EVERY), || Msg::Look);
         Ok(())
     }
 
@@ -181,7 +181,7 @@ impl Actor for RateLimiterActor {
                 // The task that saves the parts ends only by a panic.
                 state.tasks.try_join_next().transpose()?;
                 state.look();
-                myself.send_after(LOOK_EVERY, || Msg::Look);
+                myself.send_after(tick::aligned(LOOK_EVERY), || Msg::Look);
             }
             // The request may have timed out here meanwhile. Its leases are in the state all the same.
             Msg::Answered { applied: true, .. } => {

@@ -15,6 +15,7 @@ use octelium_consensus::{
     },
     spawn::spawn_blocking,
     state::keyspace::SLOT_PARTS,
+    tick,
 };
 use prost::Message;
 use tokio::time::{sleep, timeout};
@@ -70,7 +71,7 @@ impl Slots {
             let command = change.map(|change| command(change, &state, sealing));
             drop(state);
             let Some(command) = command else {
-                sleep(if views.age_max > PART_ABOVE { TICK } else { 4 * IDLE_TICK }).await;
+                tick::sleep(if views.age_max > PART_ABOVE { TICK } else { 4 * IDLE_TICK }).await;
                 continue;
             };
             if self.save(file).await

@@ -20,7 +20,7 @@ use octelium_api::{
     backoff::Backoff,
     core::{cluster_config::spec::Acme, service::spec::config::Tls},
 };
-use octelium_consensus::Replica;
+use octelium_consensus::{Replica, tick};
 use octelium_control::{
     Control,
     certificates::{Edit, PROGRESS_PREFIX},
@@ -113,7 +113,7 @@ impl Controller {
             if !left.is_empty() {
                 control.change_certificates(&left).await.ok(); // repeated while they are there
             }
-            tokio::time::sleep(CHECK_EVERY).await;
+            tick::sleep(CHECK_EVERY).await;
         }
     }
 }

@@ -14,6 +14,7 @@ use octelium_consensus::{
     State,
     spawn::spawn_blocking,
     state::{Order, erasures},
+    tick,
 };
 use octelium_control::{
     Control,
@@ -99,7 +100,8 @@ impl Content {
         let (feed, mut progress) = (control.watch(), Progress::default());
         loop {
             self.store.disk.set_counted_millis(control.wall_and_counted_nanos().1 / 1_000_000);
-            tokio::time::timeout(LOOK_EVERY, self.store.disk.has_work.notified()).await.ok(); // either is a reason to look
+            let has_work =
+                tokio::time::timeout(tick::aligned(LOOK_EVERY), self.store.disk.has_work.notified()).await.is_ok();
             // The stored state may lack a Service whose content is on disk.
             let state = self.view_age.freshness.has_caught_up().then(|| feed.borrow().clone());
             let (content, earliest_millis) = (self.clone(), control.time_span_millis().0);
@@ -110,7 +112,9 @@ impl Content {
                 progress
             });
             progress = round.await.unwrap_or_default();
-            tokio::time::sleep(PAUSE).await;
+            if has_work {
+                tokio::time::sleep(PAUSE).await;
+            }
         }
     }
 

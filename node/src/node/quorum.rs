@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use octelium_consensus::tick;
 use octelium_proxy::identity::view_age::ViewAge;
-use tokio::time::MissedTickBehavior;
 
 use crate::served::Served;
 
@@ -11,11 +11,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Goes on until it is stopped.
 pub(crate) async fn watch(served: Arc<Served>, view_age: ViewAge) {
-    let mut tick = tokio::time::interval(LOOK_EVERY);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut was_lost = false;
     loop {
-        tick.tick().await;
+        tick::sleep(LOOK_EVERY).await;
         let is_lost = view_age.freshness.is_quorum_lost() || view_age.is_too_old();
         if is_lost == was_lost {
             continue;

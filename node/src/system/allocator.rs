@@ -3,6 +3,8 @@
 
 use std::{hint::black_box, time::Duration};
 
+use octelium_consensus::tick;
+
 /// Longer than mimalloc waits before it gives freed memory back, which is a second.
 const RELEASE_EVERY: Duration = Duration::from_secs(2);
 /// So large a block gets a page of mimalloc to itself.
@@ -22,7 +24,7 @@ pub fn refuse_huge_pages() {
 /// change hardly ever does, and would keep what the change needed.
 pub async fn release_freed() -> ! {
     loop {
-        tokio::time::sleep(RELEASE_EVERY).await;
+        tick::sleep(RELEASE_EVERY).await;
         release();
     }
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use octelium_actors::cache::Store;
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{spawn::spawn_blocking, tick};
 use octelium_http::memory::{self, Pressure};
 use octelium_proxy::inbound::{body, shed};
 use parking_lot::Mutex;
@@ -78,7 +78,7 @@ pub(crate) async fn watch(bytes_max: Option<usize>, cache: Arc<Store>) {
         let Ok(checked) = checking.await else { return };
         monitor = checked;
         let until_full = Duration::from_millis(usage().available / FILL_BYTES_PER_MILLISECOND);
-        tokio::time::sleep(until_full.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        tick::sleep(until_full.clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 

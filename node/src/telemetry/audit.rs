@@ -8,6 +8,7 @@ use octelium_api::{
     core::event::Type,
     revision::verb,
 };
+use octelium_consensus::tick;
 use octelium_control::{Control, events::Alarm, history};
 use octelium_proxy::{Now, observe::telemetry::unix_nanos};
 use octelium_telemetry::{
@@ -34,7 +35,7 @@ pub(crate) async fn send(control: Control, sources: Sources) {
     loop {
         let is_due = is_sender(&sources) && control.has_unsent_revisions() && !queues(&sources).is_empty();
         if !is_due {
-            if let Ok(Err(_)) = timeout(AGAIN_AFTER, states.changed()).await {
+            if let Ok(Err(_)) = timeout(tick::aligned(AGAIN_AFTER), states.changed()).await {
                 return;
             }
             continue;

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Result;
 use octelium_api::{Kind, archive, name};
-use octelium_consensus::{Freshness, Replica, spawn::spawn_blocking};
+use octelium_consensus::{Freshness, Replica, spawn::spawn_blocking, tick};
 use octelium_control::Control;
 use octelium_records::{
     access::{self, Archiving, Now},
@@ -84,7 +84,7 @@ pub(crate) async fn start(
     tasks.restarting("disk_room", (disk.clone(), replica.clone()), room::serve);
     tasks.restarting("disk_space", (disk, control.clone()), |(disk, control)| async move {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tick::sleep(LOOK_EVERY).await;
             if disk.clone().look(&control).await.is_err() {
                 return;
             }

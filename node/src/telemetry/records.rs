@@ -4,13 +4,11 @@
 use std::{io, sync::Arc, time::Duration};
 
 use octelium_api::{capacity, control::Capacity};
+use octelium_consensus::tick;
 use octelium_control::Control;
 use octelium_http::memory::RECORD_FILES;
 use octelium_records::access::{Now, Store};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, time::timeout};
 
 use crate::tasks::{Monitor, Tasks};
 
@@ -35,7 +33,7 @@ impl Threads {
         tell_time(&store, control);
         tasks.restarting("records_clock", (store.clone(), control.clone()), |(store, control)| async move {
             loop {
-                sleep(TELL_TIME_EVERY).await;
+                tick::sleep(TELL_TIME_EVERY).await;
                 tell_time(&store, &control);
             }
         });

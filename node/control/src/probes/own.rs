@@ -8,6 +8,7 @@ use octelium_api::control::{DependencyCheck, DependencyFault};
 use octelium_consensus::{
     Member,
     question::{Question, Reply, Unanswered},
+    tick,
 };
 use octelium_http::memory::Pressure;
 use parking_lot::Mutex;
@@ -110,7 +111,7 @@ pub(super) async fn run(control: &Control, archive: &Arc<dyn Destination>) {
     let mut schedule = Schedule::new(inner, FIRST_AFTER, inner.probes.interval().unwrap_or(DEFAULT_INTERVAL));
 
     loop {
-        timeout(TICK, requested.notified()).await.ok();
+        timeout(tick::aligned(TICK), requested.notified()).await.ok();
 
         let is_retry_due = inner.probes.failures.lock().due(Instant::now()).any(|id| id.kind == Kind::SealingKey);
         // A KMS's program counts against the node's memory.

@@ -4,7 +4,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use octelium_api::Kind as Resource;
-use tokio::time::{Instant, sleep};
+use octelium_consensus::tick;
+use tokio::time::Instant;
 
 use super::{
     Id, Kind, Mode,
@@ -50,7 +51,7 @@ pub(super) async fn run(control: &Control, archive: &Arc<dyn Destination>) {
     let mut pruned_at = None;
 
     loop {
-        sleep(TICK).await;
+        tick::sleep(TICK).await;
 
         let indexes = [Resource::Service, Resource::IdentityProvider, Resource::ClusterConfig]
             .map(|kind| inner.store.state().changed_index(kind));

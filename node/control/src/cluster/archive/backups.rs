@@ -7,7 +7,7 @@ use octelium_api::{
     core::cluster_config::spec::{Archive, archive::Backups},
     name, text,
 };
-use octelium_consensus::State;
+use octelium_consensus::{State, tick};
 use octelium_tokens::seal;
 use tokio::{
     sync::oneshot,
@@ -42,7 +42,7 @@ impl Control {
     pub async fn archive_backups(self, destination: Arc<dyn Destination>) {
         let (inner, store) = (&self.inner, &self.inner.store);
         loop {
-            sleep(CHECK_EVERY).await;
+            tick::sleep(CHECK_EVERY).await;
             let is_scheduled = configured(&store.state()).is_some_and(|archive| archive.backups.is_some());
             // A new leader may not have applied its whole log yet.
             if !is_scheduled || !store.replica.is_leader() || store.catch_up().await.is_err() {
@@ -53,7 +53,7 @@ impl Control {
             let schedule = Schedule { inner, archive: &settings.archive, backups, destination: &*destination };
             let leading = async {
                 while store.replica.is_leader() {
-                    sleep(CHECK_EVERY).await;
+                    tick::sleep(CHECK_EVERY).await;
                 }
             };
             tokio::select! {
@@ -95,7 +95,7 @@ impl Schedule<'_> {
             };
             let Err(error) = attempt.map_err(|error| abridged(&error)) else {
                 retries = Retries::new();
-                sleep(CHECK_EVERY).await;
+                tick::sleep(CHECK_EVERY).await;
                 continue;
             };
             let pause = retries.failed("a backup", &error);

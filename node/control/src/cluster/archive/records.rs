@@ -3,8 +3,9 @@
 use std::{io, sync::Arc, time::Duration};
 
 use octelium_api::core::cluster_config::spec::Archive;
+use octelium_consensus::tick;
 use octelium_records::access::{ClosedFile, Store};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{
     CHECK_EVERY, Destination, Payload, Retries, Settings, Upload, UploadKind, abridged, blocking, configured, sentence,
@@ -26,7 +27,7 @@ impl Control {
         // The stored state may name a place that was withdrawn since.
         inner.store.views.freshness.caught_up().await;
         loop {
-            sleep(CHECK_EVERY).await;
+            tick::sleep(CHECK_EVERY).await;
             let Some(settings) = self.archives_records().then(|| Settings::of(&inner.store.state())).flatten() else {
                 inner.archive.progress.lock().failure = None;
                 continue;

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{spawn::spawn_blocking, tick};
 use octelium_records::gaps::{Cause, Data, Gap};
 use parking_lot::Mutex;
 
@@ -79,7 +79,7 @@ pub async fn settle_removals(inner: &Arc<Inner>) {
             settle(inner, node).await;
         }
         inner.handover.arrivals.drop_abandoned();
-        tokio::time::sleep(LOOK_EVERY).await;
+        tick::sleep(LOOK_EVERY).await;
     }
 }
 

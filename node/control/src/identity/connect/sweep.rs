@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use octelium_actors::sessions::{Connection, ConnectionId};
 use octelium_api::core::session::status::last_connection::Reason;
-use octelium_consensus::spawn::boxed;
+use octelium_consensus::{spawn::boxed, tick};
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{TunnelTable, report::Change};
@@ -20,7 +20,7 @@ const NODE_SILENCE: Duration = Duration::from_secs(5);
 pub(super) async fn run(inner: Arc<Inner>, table: Arc<TunnelTable>) {
     let mut since: HashMap<ConnectionId, Instant> = HashMap::new();
     loop {
-        tokio::time::sleep(SWEEP_EVERY).await;
+        tick::sleep(SWEEP_EVERY).await;
         let replica = &inner.store.replica;
         let members = replica.is_leader().then(|| replica.known_members());
         let is_abandoned = |connection: &&Arc<Connection>| match (connection.node, &members) {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{spawn::spawn_blocking, tick};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::{
     gaps::{Cause, Data, Gap, Gaps},
@@ -19,7 +19,7 @@ use octelium_records::{
     versioned::{self, Error},
 };
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{BATCH_USES, known::Known, sweep};
 use crate::{Control, Inner};
@@ -239,7 +239,7 @@ async fn collect(inner: &Arc<Inner>) {
             let inner = inner.clone();
             spawn_blocking(move || drop(known(&inner))).await.ok(); // the next round takes what is left
         }
-        sleep(TICK).await;
+        tick::sleep(TICK).await;
     }
 }
 
@@ -268,7 +268,7 @@ async fn keep_file(inner: &Arc<Inner>) {
                 next_sweep = now + pause;
             }
         }
-        sleep(TICK).await;
+        tick::sleep(TICK).await;
     }
 }
 

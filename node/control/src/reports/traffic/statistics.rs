@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use octelium_actors::traffic::{STEP, Step, Traffic, rows_max};
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{spawn::spawn_blocking, tick};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::{
     gaps::{self, Cause, Data, Gap, Gaps},
@@ -201,7 +201,7 @@ impl Control {
                 merged = Some(Instant::now());
             }
             // Requests wake no task, so this looks for what they have counted.
-            tokio::time::sleep(SAVE_EVERY).await;
+            tick::sleep(SAVE_EVERY).await;
         }
     }
 

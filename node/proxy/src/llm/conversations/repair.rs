@@ -12,11 +12,11 @@ use std::{
 
 use futures_util::future::join_all;
 use octelium_api::Kind;
-use octelium_consensus::{Member, State};
+use octelium_consensus::{Member, State, tick};
 use octelium_records::sealed::{Hash, hash};
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -58,7 +58,7 @@ impl Conversations {
         loop {
             let started = Instant::now();
             self.repair_round(false).await;
-            sleep(started.elapsed().clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            tick::sleep(started.elapsed().clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
