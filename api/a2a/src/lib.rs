@@ -26,11 +26,13 @@ pub enum IdKind {
     Task,
     /// A conversation of several tasks. A caller may invent its ID.
     Context,
+    /// A page of a list. Its token often contains the ID of a task, which may be another's.
+    Page,
 }
 
 /// Converts between the IDs that a caller is shown and the agent's raw ones. Neither method gets an empty ID.
 pub trait Ids {
-    /// The agent's ID, or `None` if the caller may not use it. A request asks for its task, then its context, then its references.
+    /// The agent's ID, or `None` if the caller may not use it. A request asks for its task, then its context, then the rest.
     fn open(&mut self, kind: IdKind, shown: &str) -> Option<&str>;
 
     /// The caller's ID.

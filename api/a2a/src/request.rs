@@ -12,7 +12,7 @@ use octelium_json::{
 
 use self::members::{
     CONFIGURATION, ID, IN_PARAMS, MESSAGE, MESSAGE_CONTEXT, MESSAGE_ID, MESSAGE_TASK, METHOD, NAMES, NOT_IN_MESSAGE,
-    PARAMS, PARAMS_CONTEXT, PARAMS_TASK, PUSH_CONFIGS, REFERENCES, Spans,
+    PAGE_TOKEN, PARAMS, PARAMS_CONTEXT, PARAMS_TASK, PUSH_CONFIGS, REFERENCES, Spans,
 };
 use crate::{Fault, ID_BYTES_MAX, IdKind, Ids, Method, Version, write_string};
 
@@ -88,7 +88,10 @@ impl Request {
         let mut edits = Vec::new();
         for (kind, value) in self.ids() {
             let Some(shown) = value.text().filter(|id| !id.is_empty()) else { continue };
-            let unknown = || Fault::new(Fault::TASK_NOT_FOUND, "task not found: use an ID that this Service gave you");
+            let unknown = || match kind {
+                IdKind::Page => Fault::new(Fault::INVALID_PARAMS, "use a `pageToken` that this Service gave you"),
+                _ => Fault::new(Fault::TASK_NOT_FOUND, "task not found: use an ID that this Service gave you"),
+            };
             let raw = ids.open(kind, &shown).ok_or_else(unknown)?;
             let start = value.raw().as_ptr().addr() - self.bytes.as_ptr().addr();
             edits.push((start..start + value.raw().len(), raw.to_owned()));
@@ -119,13 +122,14 @@ impl Request {
             (Method::SendMessage | Method::SendStreamingMessage, IdKind::Context) => self.get(MESSAGE_CONTEXT),
             (Method::GetTask | Method::CancelTask | Method::SubscribeToTask, IdKind::Task) => self.get(PARAMS_TASK),
             (Method::ListTasks, IdKind::Context) => self.get(PARAMS_CONTEXT),
+            (Method::ListTasks, IdKind::Page) => self.get(PAGE_TOKEN),
             _ => Json::default(),
         }
     }
 
     /// Each place of an ID, in the order that [`Ids::open`] promises.
     fn ids(&self) -> impl Iterator<Item = (IdKind, Json<'_>)> {
-        let own = [IdKind::Task, IdKind::Context].map(|kind| (kind, self.own(kind)));
+        let own = [IdKind::Task, IdKind::Context, IdKind::Page].map(|kind| (kind, self.own(kind)));
         own.into_iter().chain(self.get(REFERENCES).items().map(|id| (IdKind::Task, id)))
     }
 
@@ -139,7 +143,7 @@ impl Request {
         let allowed: &[usize] = match self.method {
             Method::SendMessage | Method::SendStreamingMessage => &[MESSAGE, CONFIGURATION],
             Method::GetTask | Method::CancelTask | Method::SubscribeToTask => &[PARAMS_TASK],
-            Method::ListTasks => &[PARAMS_CONTEXT],
+            Method::ListTasks => &[PARAMS_CONTEXT, PAGE_TOKEN],
             _ => &[],
         };
         for member in IN_PARAMS.chain(NOT_IN_MESSAGE) {
@@ -164,7 +168,7 @@ impl Request {
 
         // JavaScript's SDK would take `["id"]` for `"id"`.
         if self.ids().any(|(_, id)| id.is_set() && !is_string(id, ID_BYTES_MAX)) {
-            return invalid(format!("the ID of a task or context must be a string of at most {ID_BYTES_MAX} bytes"));
+            return invalid(format!("an ID or page token must be a string of at most {ID_BYTES_MAX} bytes"));
         }
         if self.get(MESSAGE_ID).is_set() && !is_call_id(self.get(MESSAGE_ID)) {
             return invalid(format!("`messageId` must be a string of at most {CALL_ID_BYTES_MAX} bytes"));

@@ -130,6 +130,7 @@ impl<I: Ids> Sealer<'_, I> {
             (Result, b"task") => self.object(value, Task),
             (Result, b"tasks") if self.is_list => list(value, |task| self.object(task, Task)),
             (Result, b"tasks") => null(value),
+            (Result, b"nextPageToken" | b"next_page_token") if self.is_list => self.id(value, IdKind::Page, false),
             (Result, b"statusUpdate" | b"status_update" | b"artifactUpdate" | b"artifact_update") => {
                 self.object(value, Update)
             }
@@ -155,10 +156,7 @@ impl<I: Ids> Sealer<'_, I> {
         }
 
         let shown = self.ids.seal(kind, &id.text()?);
-        let recorded = match kind {
-            IdKind::Task => &mut self.summary.task,
-            IdKind::Context => &mut self.summary.context,
-        };
+        let recorded = if kind == IdKind::Task { &mut self.summary.task } else { &mut self.summary.context };
         if is_recorded && recorded.is_empty() {
             recorded.push_str(shown);
         }

@@ -8,12 +8,16 @@ use octelium_a2a::{
 };
 use serde_json::{Value, json};
 
-/// Shows a task with `T:` before it, and a context with `C:`.
+/// Shows a task with `T:` before it, a context with `C:`, and a page with `P:`.
 #[derive(Default)]
 struct Letters(String);
 
 fn letter(kind: IdKind) -> &'static str {
-    if kind == IdKind::Task { "T:" } else { "C:" }
+    match kind {
+        IdKind::Task => "T:",
+        IdKind::Context => "C:",
+        IdKind::Page => "P:",
+    }
 }
 
 impl Ids for Letters {
@@ -29,7 +33,7 @@ impl Ids for Letters {
 }
 
 fn raw(shown: &str) -> String {
-    shown.replace("T:", "").replace("C:", "")
+    shown.replace("T:", "").replace("C:", "").replace("P:", "")
 }
 
 fn call(method: &str, params: &str) -> String {
@@ -126,6 +130,17 @@ fn a_list_has_only_the_tasks_of_its_context() {
     let kept = r#"{"result":{"totalSize":1,"tasks":[{"id":"T:b","contextId":"C:c"}]}}"#;
     assert_eq!(seal(body, Some("c")).as_deref(), Ok(kept));
     assert_eq!(seal(body, None), Err(Fault::INVALID_RESPONSE));
+}
+
+#[test]
+fn a_caller_knows_only_sealed_page_tokens() {
+    for page in [r#"{"result":{"tasks":[],"nextPageToken":"P:p"}}"#, r#"{"result":{"next_page_token":""}}"#] {
+        assert_eq!(seal(&raw(page), Some("c")).as_deref(), Ok(page));
+    }
+
+    let list = |token: &str| call("ListTasks", &format!(r#"{{"pageToken":"{token}","contextId":"C:c"}}"#));
+    assert_eq!(open(&list("P:p")), Ok(raw(&list("p"))));
+    assert_eq!(open(&list("p")), Err(Fault::INVALID_PARAMS));
 }
 
 #[test]

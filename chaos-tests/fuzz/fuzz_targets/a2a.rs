@@ -60,6 +60,7 @@ fn check_request(input: &[u8]) {
 
     mark(&mut model, "params id|taskId|task_id", IdKind::Task);
     mark(&mut model, "params contextId|context_id", IdKind::Context);
+    mark(&mut model, "params pageToken|page_token", IdKind::Page);
     mark_message(&mut model, "params message");
     assert_eq!(parse(&opened), Some(model));
     assert!(repeatable(input).and_then(|body| parse(&body)).is_some_and(|body| body.get("id").is_none()));
@@ -79,6 +80,10 @@ fn check_response(input: &[u8], listed: Option<&str>) {
         if kept < before {
             visit(&mut model, "result totalSize|total_size", &|total| *total = kept.into());
         }
+    }
+
+    if listed.is_some() {
+        mark(&mut model, "result nextPageToken|next_page_token", IdKind::Page);
     }
 
     let update = "result statusUpdate|status_update|artifactUpdate|artifact_update";

@@ -7,7 +7,7 @@ use octelium_json::{check_members, resembled};
 use crate::Fault;
 
 /// Those of the request, its parameters, its message and its configuration. The constants below are indexes of this list.
-pub const NAMES: [&str; 27] = [
+pub const NAMES: [&str; 28] = [
     "",
     "id",
     "method",
@@ -16,6 +16,7 @@ pub const NAMES: [&str; 27] = [
     "configuration",
     "id",
     "contextId",
+    "pageToken",
     // No method has these, but a lenient or older agent may read an ID or a receiver from them.
     "taskId",
     "name",
@@ -47,13 +48,14 @@ pub const MESSAGE: usize = 4;
 pub const CONFIGURATION: usize = 5;
 pub const PARAMS_TASK: usize = 6;
 pub const PARAMS_CONTEXT: usize = 7;
-pub const MESSAGE_ID: usize = 13;
-pub const MESSAGE_TASK: usize = 14;
-pub const MESSAGE_CONTEXT: usize = 15;
-pub const REFERENCES: usize = 16;
+pub const PAGE_TOKEN: usize = 8;
+pub const MESSAGE_ID: usize = 14;
+pub const MESSAGE_TASK: usize = 15;
+pub const MESSAGE_CONTEXT: usize = 16;
+pub const REFERENCES: usize = 17;
 pub const IN_PARAMS: Range<usize> = MESSAGE..MESSAGE_ID;
 pub const NOT_IN_MESSAGE: Range<usize> = REFERENCES + 1..PUSH_CONFIGS.start;
-pub const PUSH_CONFIGS: Range<usize> = 25..NAMES.len();
+pub const PUSH_CONFIGS: Range<usize> = 26..NAMES.len();
 
 /// Where the body has the value of each of [`NAMES`].
 pub type Spans = [Range<u32>; NAMES.len()];

@@ -46,7 +46,7 @@ pub(crate) async fn read(call: Rc<Call>, exchange: &mut Exchange) -> Result<(), 
     check_head(&exchange.request)?;
 
     let request = match parse(exchange).await? {
-        Parsed::Valid(request) => call.request.get_or_init(|| request),
+        Parsed::Valid(request) => call.request.get_or_init(|| *request),
         Parsed::Invalid { fault, id } => {
             call.stray_id.get_or_init(|| id);
             return Err(call.refuse(&fault));
@@ -75,7 +75,7 @@ fn check_head(request: &exchange::Request) -> Result<(), Rejection> {
 }
 
 enum Parsed {
-    Valid(Request),
+    Valid(Box<Request>),
     Invalid { fault: Fault, id: Vec<u8> },
 }
 
@@ -83,7 +83,7 @@ async fn parse(exchange: &mut Exchange) -> Result<Parsed, Rejection> {
     let bytes = body::decoded(exchange, MESSAGE_BYTES_MAX).await?;
     let owned = bytes.clone();
     let read = move |bytes: &[u8]| match Request::read(owned) {
-        Ok(request) => Parsed::Valid(request),
+        Ok(request) => Parsed::Valid(Box::new(request)),
         Err(fault) => Parsed::Invalid { fault, id: Request::id_in(bytes).to_vec() },
     };
     body::offload(exchange.request.owner(), &bytes, read).await
@@ -103,7 +103,7 @@ pub(super) async fn after_plugins(call: &Call, exchange: &mut Exchange) -> Resul
 
     let Some(original) = call.request.get().filter(|_| edits.has_body()) else { return Ok(None) };
     match parse(exchange).await? {
-        Parsed::Valid(edited) if edited.method == original.method => Ok(Some(edited)),
+        Parsed::Valid(edited) if edited.method == original.method => Ok(Some(*edited)),
         Parsed::Valid(_) => Err(refused("its `method` must stay")),
         Parsed::Invalid { fault, .. } => Err(refused(&fault.message)),
     }

@@ -2,7 +2,7 @@
 //!
 //! What the agent has named is sealed for the User. A context that the caller has named gets a prefix at the agent instead.
 
-use std::{cell::OnceCell, sync::Arc};
+use std::{borrow::Cow, cell::OnceCell, sync::Arc};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use octelium_a2a::{IdKind, Ids, Request, context};
@@ -62,10 +62,11 @@ impl OwnedIds {
         })
     }
 
-    fn binding(&self, kind: IdKind) -> &str {
+    fn binding(&self, kind: IdKind) -> Cow<'_, str> {
         match kind {
-            IdKind::Task => &self.task_binding,
-            IdKind::Context => &self.context_binding,
+            IdKind::Task => Cow::from(&self.task_binding),
+            IdKind::Context => Cow::from(&self.context_binding),
+            IdKind::Page => format!("{} page", self.context_binding).into(),
         }
     }
 
@@ -89,7 +90,7 @@ impl OwnedIds {
 impl Ids for OwnedIds {
     fn open(&mut self, kind: IdKind, shown: &str) -> Option<&str> {
         let is_subject = std::mem::take(&mut self.expects_subject);
-        let opened = self.keys.open(self.binding(kind), shown).filter(|opened| self.caller.reaches(&opened.stamp));
+        let opened = self.keys.open(&self.binding(kind), shown).filter(|opened| self.caller.reaches(&opened.stamp));
 
         // A narrower owner of the task would find this ID in its history, sealed for itself.
         let stamp = opened.as_ref().map_or(&self.caller, |opened| &opened.stamp);
@@ -106,7 +107,7 @@ impl Ids for OwnedIds {
             }
             // Another's sealed context too: nothing tells it from a name that the caller has made up.
             (None, IdKind::Context) => context::prefixed(self.tag(), shown),
-            (None, IdKind::Task) => return None,
+            (None, IdKind::Task | IdKind::Page) => return None,
         };
         Some(&self.remember(Pair { kind, raw, shown: shown.to_owned() }).raw)
     }
@@ -119,7 +120,7 @@ impl Ids for OwnedIds {
         let may_be_invented = kind == IdKind::Context && context::may_be_prefixed(raw);
         let invented = may_be_invented.then(|| context::invented(self.tag(), raw)).flatten();
         let stamp = self.subject.as_ref().unwrap_or(&self.caller);
-        let shown = invented.unwrap_or_else(|| self.keys.seal(self.binding(kind), stamp, Home::default(), raw, false));
+        let shown = invented.unwrap_or_else(|| self.keys.seal(&self.binding(kind), stamp, Home::default(), raw, false));
         &self.remember(Pair { kind, raw: raw.to_owned(), shown }).shown
     }
 }
