@@ -7,13 +7,12 @@ use libfuzzer_sys::fuzz_target;
 use octelium_actors::router::anonymous::OpenPaths;
 use octelium_api::{
     core::service::{Spec, spec::PathRoute},
-    long_form::{rate_limit, routes},
+    long_form::routes,
 };
 use octelium_proxy::inbound::{canonicalize, readings};
 
 fuzz_target!(|bytes: &[u8]| {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    assert!(rate_limit::parse(text).ok().is_none_or(|rate| rate.limit > 0));
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) || text.contains(['?', '#']) || text == "*" {
         return; // the engine refuses these before
     }

@@ -6,12 +6,16 @@
 
 #[path = "values/access.rs"]
 mod access;
+#[path = "values/bucket.rs"]
+mod bucket;
 #[path = "values/formats.rs"]
 mod formats;
 #[path = "values/messages.rs"]
 mod messages;
 #[path = "values/models.rs"]
 mod models;
+#[path = "values/settings.rs"]
+mod settings;
 #[path = "values/texts.rs"]
 mod texts;
 
@@ -56,11 +60,14 @@ fuzz_target!(|input: &[u8]| {
         b"amount" => texts::amount(one),
         b"approval" => access::approval(first, other),
         b"assignment" => texts::assignment(one, other),
+        b"bucket" => bucket::error(rest),
         b"certificate" => access::certificate(rest),
+        b"digest" => settings::digest(one),
         b"error" => llm::diagnosis::check(first, second),
         b"etag" => messages::entity_tags(one),
         b"hosts" => access::hosts(one, other),
         b"journal" => formats::journal(rest),
+        b"key" => settings::key_rules(one),
         b"list" => texts::list(one),
         b"models" => models::list(first),
         b"overrides" => models::overrides(one, second),
@@ -69,10 +76,12 @@ fuzz_target!(|input: &[u8]| {
         b"pattern" => texts::pattern(one, other),
         b"proxy" => formats::proxy(rest),
         b"query" => messages::query(one, other),
+        b"rate" => settings::rate(one),
         b"rego" => texts::rego(one, other),
         b"retry" => messages::retry_after(first),
         b"sts" => formats::sts(one),
         b"urls" => messages::urls(one),
+        b"variables" => settings::variables(one),
         _ => {}
     }
 });

@@ -4,6 +4,7 @@
 //! never dialed or resolved. `connection.rs` serves the command, `authority.rs` ends its TLS, `headers.rs` edits its
 //! messages, and `gateway.rs` sends them.
 
+mod address;
 mod authority;
 mod connection;
 mod gateway;

@@ -22,10 +22,10 @@ use tokio::{
 
 use super::{
     BUFFER_BYTES_MAX, HEADERS_MAX, Io, Shared,
+    address::{self, Host},
     gateway::Client,
     headers,
     refusal::{Body, Refusal},
-    targets::{self, Host},
 };
 
 /// Until the end of a handshake, or of the next request's head. Clients drop their idle connections sooner.
@@ -170,10 +170,10 @@ fn origin_form(request: &Request<Incoming>) -> Result<Uri, Refusal> {
     if !is_http || request.method() == Method::CONNECT || !uri.path().starts_with('/') {
         return Err(Refusal::Malformed);
     }
-    if targets::is_reserved(uri.path()) {
+    if address::is_reserved(uri.path()) {
         return Err(Refusal::Reserved);
     }
-    if targets::is_for_secret(uri.path()) {
+    if address::is_for_secret(uri.path()) {
         return Err(Refusal::Secret);
     }
     uri.path_and_query().cloned().map(Uri::from).ok_or(Refusal::Malformed)
