@@ -12,6 +12,7 @@ mod conversation;
 pub(super) mod decide;
 mod handles;
 pub(super) mod handshake;
+mod maximum;
 pub(super) mod relay;
 mod secret;
 mod socket;

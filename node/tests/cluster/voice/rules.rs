@@ -81,6 +81,8 @@ async fn rules_hold_for_a_handshake_and_for_each_message() {
     an_approval_opens_one_conversation(&site).await;
     what_cannot_hold_for_audio_refuses_it(&site).await;
     the_services_maximum_holds(&site).await;
+    a_maximum_that_is_added_later_holds(&site).await;
+    the_kind_of_search_stays(&site).await;
     no_other_path_is_a_tunnel(&site).await;
     errors_do_not_repeat_the_providers_key(&site).await;
     unreserved_responses_are_charged_and_refused_ones_are_not(&site).await;
@@ -226,6 +228,46 @@ async fn the_services_maximum_holds(site: &Site) {
     caller.send(&maximum(json!("inf"))).await;
     assert_eq!(provider.next().await, maximum(json!(500)));
     assert_refused((caller, provider), &maximum(json!(501)), "LIMIT_EXCEEDED").await;
+}
+
+async fn a_maximum_that_is_added_later_holds(site: &Site) {
+    let maximum = |max: u64| update(json!({ "max_output_tokens": max }));
+    serve(site, "later", json!({})).await;
+    let mut asking = converse(site, "later").await;
+    let mut listening = converse(site, "later").await;
+    let mut modest = converse(site, "later").await;
+    asking.0.pass(&say("Hello"), &mut asking.1).await;
+    listening.1.pass(&created("one"), &mut listening.0).await;
+    modest.0.pass(&maximum(100), &mut modest.1).await;
+
+    let mut caller = dial(site, "later", LIVE).await.unwrap();
+    caller.send(&setup("live")).await;
+    let mut gemini = site.provider.accept().await.1;
+    gemini.next().await;
+
+    serve(site, "later", json!({ "limits": { "maxOutputTokens": 500 } })).await;
+    for ((mut caller, mut provider), max) in [(asking, 500), (modest, 100)] {
+        caller.send(&create()).await;
+        assert_eq!([provider.next().await, provider.next().await], [maximum(max), create()]);
+        caller.pass(&create(), &mut provider).await;
+    }
+    listening.1.send(&done("one", 1, 1)).await;
+    assert_eq!(listening.1.next().await, maximum(500));
+    assert_refused((caller, gemini), &json!({ "realtimeInput": { "text": "Hello" } }), "LIMIT_EXCEEDED").await;
+}
+
+async fn the_kind_of_search_stays(site: &Site) {
+    let tools = |tool: Value| update(json!({ "tools": [tool] }));
+    let search = |size: &str| tools(json!({ "type": "web_search_preview", "search_context_size": size }));
+    let function = tools(json!({ "type": "function", "name": "weather" }));
+
+    serve(site, "searching", json!({})).await;
+    let (mut caller, mut provider) = converse(site, "searching").await;
+    for message in [&function, &search("high"), &function, &search("high")] {
+        caller.pass(message, &mut provider).await;
+    }
+    let reason = assert_refused((caller, provider), &search("low"), "").await;
+    assert!(reason.contains("one kind of web search"), "{reason}");
 }
 
 async fn no_other_path_is_a_tunnel(site: &Site) {

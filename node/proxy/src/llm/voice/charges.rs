@@ -7,7 +7,10 @@ use octelium_llm::{
     voice::{Key, Tracker, Work},
 };
 
-use super::decide::{Allowed, Decider};
+use super::{
+    decide::{Allowed, Decider},
+    maximum::SessionMaximum,
+};
 use crate::{
     exchange::Exchange,
     llm::attempts::charge::{OpenCharge, Patience, Reservation},
@@ -59,7 +62,13 @@ impl Charges {
     }
 
     /// Decides and reserves again for what has been used. `session` is the prompt of the next response.
-    pub async fn renew(&mut self, decider: &Decider, outer: &mut Exchange, session: &Prompt) -> Result<(), Rejection> {
+    pub async fn renew(
+        &mut self,
+        decider: &Decider,
+        outer: &mut Exchange,
+        session: &Prompt,
+        maximum: &mut SessionMaximum,
+    ) -> Result<(), Rejection> {
         let model = self.transcription().map(|allowed| allowed.plan.prompt.model.clone());
         self.has_transcribed = false;
         if let Some(model) = model {
@@ -73,6 +82,7 @@ impl Charges {
 
         if self.lacks_ahead() {
             let allowed = decider.response(outer, session.clone(), None).await?;
+            maximum.lower(allowed.imposed_max())?;
             self.reserve_ahead(outer, allowed).await?;
         }
         Ok(())

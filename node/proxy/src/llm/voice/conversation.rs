@@ -20,6 +20,7 @@ use super::{
     charges::Charges,
     decide::{self, Decider},
     handles,
+    maximum::{OUTPUT_MAX, SessionMaximum},
     secret::Lease,
 };
 use crate::{
@@ -39,9 +40,6 @@ use crate::{
     respond::{Code, Rejection},
 };
 
-/// OpenAI refuses settings with a higher number, which would leave a session without any maximum.
-const OUTPUT_MAX: u64 = 4096;
-
 static ERROR: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"error\""));
 
 /// A conversation that is ready for its relay.
@@ -58,6 +56,7 @@ pub(super) struct Conversation {
     /// The model and the tools of the next response.
     session: Prompt,
     has_settings: bool,
+    maximum: SessionMaximum,
     tracker: Tracker,
     charges: Box<Charges>,
     occupied: Occupied,
@@ -94,11 +93,8 @@ impl Conversation {
         let decider = Decider { proxy, call, candidate };
         let allowed = decider.response(outer, session.clone(), None).await?;
 
-        // The provider may begin a response before the caller has sent any settings.
-        let output_max = allowed.candidate().output_max.filter(|_| protocol == Protocol::OpenAi);
-        let mut first = Vec::from_iter(output_max.map(|max| limit_output(&decider, outer, max.min(OUTPUT_MAX))));
-
         let mut conversation = Self {
+            maximum: SessionMaximum::new(&decider, outer, allowed.candidate().output_max),
             charges: Box::new(Charges::new(outer, allowed).await?),
             tracker: Tracker::new(protocol, decider.is_by_time()),
             _lease: Lease::keep(&decider.proxy, outer),
@@ -110,10 +106,16 @@ impl Conversation {
             is_closing: false,
             rejection: None,
         };
+        let mut first = Vec::from_iter(conversation.take_update());
         if let Some(settings) = settings {
             first.push(conversation.on_caller(outer, &settings).await?.unwrap_or(settings));
         }
         Ok(Opened { conversation, provider: socket, first })
+    }
+
+    /// The gateway's own message, which the provider must get before the caller's next one.
+    pub fn take_update(&mut self) -> Option<Bytes> {
+        self.maximum.take_update()
     }
 
     /// Returns what the provider gets in place of a caller's message, if that differs.
@@ -150,6 +152,12 @@ impl Conversation {
             Some(sealed) => Some(handles::open(&self.decider.proxy, outer, &prompt.model, sealed).await?.raw),
             None => None,
         };
+
+        if is_settings {
+            self.maximum.on_settings(prompt.output_max, allowed.imposed_max())?;
+        } else {
+            self.maximum.lower(allowed.imposed_max())?;
+        }
 
         let mut output_max = allowed.candidate().output_max.filter(|_| is_settings);
         match content.kind {
@@ -250,7 +258,7 @@ impl Conversation {
     }
 
     pub async fn reserve(&mut self, outer: &mut Exchange) -> Result<(), Rejection> {
-        Box::pin(self.charges.renew(&self.decider, outer, &self.session)).await
+        Box::pin(self.charges.renew(&self.decider, outer, &self.session, &mut self.maximum)).await
     }
 
     /// Journals what is under way, and charges the time that has passed if that has a price.
@@ -285,16 +293,4 @@ impl Drop for Conversation {
         self.tracker.finish(self.began.elapsed(), &mut events);
         self.charge(events);
     }
-}
-
-/// The message that sets a session's maximum. The beta API, which Azure's dated ones follow, has another name for it.
-fn limit_output(decider: &Decider, outer: &Exchange, max: u64) -> Bytes {
-    let asks_for_beta = |value: &[u8]| memchr::memmem::find(value, b"realtime=v1").is_some();
-    let is_beta = decider.candidate.target.api_version.is_some()
-        || outer.request.headers.get_all("openai-beta").any(asks_for_beta);
-    let session = match is_beta {
-        true => format!(r#"{{"max_response_output_tokens":{max}}}"#),
-        false => format!(r#"{{"type":"realtime","max_output_tokens":{max}}}"#),
-    };
-    voice::session_update(session.as_bytes()).into()
 }

@@ -14,7 +14,9 @@ use crate::{
     decision::{in_flight, marks},
     exchange::{Exchange, Request},
     llm::{
-        Call, ModelContext, budgets, normalize,
+        Call, ModelContext, budgets,
+        files::invalid,
+        normalize,
         plan::{Candidate, Plan},
         stages::{self, Origin},
     },
@@ -123,6 +125,11 @@ impl Allowed {
         Ok(self)
     }
 
+    /// Its maximum of output, unless that is the caller's own.
+    pub(super) fn imposed_max(&self) -> Option<u64> {
+        self.candidate().output_max.filter(|max| self.plan.prompt.output_max.is_none_or(|asked| *max < asked))
+    }
+
     pub fn candidate(&self) -> &Candidate {
         &self.plan.candidates[0]
     }
@@ -181,7 +188,14 @@ pub(super) fn forget_message(Exchange { request, .. }: &mut Exchange) {
 
 /// A message's prompt, with what holds for its whole session.
 pub(super) fn within(session: &Prompt, mut message: Prompt) -> Result<Prompt, Rejection> {
-    // A provider that refuses the message keeps the earlier tools.
+    // A provider that refuses the message keeps the earlier tools, and their fees.
+    let has_search = |prompt: &Prompt| prompt.tools.iter().any(|name| name.starts_with("web_search"));
+    if has_search(session) {
+        if has_search(&message) && message.options != session.options {
+            return Err(invalid("a conversation has one kind of web search; connect again to change it"));
+        }
+        message.options = session.options;
+    }
     if !message.tools.is_empty() {
         message.tools.extend_from_slice(&session.tools);
         message.tools.sort();

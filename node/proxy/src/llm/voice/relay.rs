@@ -115,6 +115,7 @@ impl Relay<'_> {
         match poll_fn(|cx| self.poll_event(cx)).await? {
             Event::Message(Side::Caller, Message { kind, payload }) => {
                 let edited = self.conversation.on_caller(self.outer, &payload).await?;
+                self.send_update();
                 self.provider.send(Message { kind, payload: edited.unwrap_or(payload) });
             }
             Event::Message(Side::Provider, Message { kind, payload }) => {
@@ -131,7 +132,14 @@ impl Relay<'_> {
                 Box::pin(self.conversation.tick(self.outer)).await?;
             }
         }
+        self.send_update();
         Ok(())
+    }
+
+    fn send_update(&mut self) {
+        if let Some(update) = self.conversation.take_update() {
+            self.provider.send(Message::text(update));
+        }
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<Event, Ending>> {
