@@ -34,6 +34,7 @@ pub struct Health {
     /// The provider's own list of models.
     pub list: ArcSwapOption<List>,
     first_content_micros: AtomicU64,
+    measured_micros: AtomicU64,
     whole: Cooling,
     streak: Streak,
     /// The models that have failed behind a wildcard.
@@ -75,9 +76,14 @@ impl Health {
         self.streak.is_failing(boot_time_ns())
     }
 
-    /// The moving average of the time to its first content; zero before there was any.
+    /// The moving average of the time to its first content, in which a failure counts as slow. It orders targets.
     pub fn first_content(&self) -> Duration {
         Duration::from_micros(self.first_content_micros.load(Relaxed))
+    }
+
+    /// The same without failures, for people; zero before there was any content.
+    pub fn measured_first_content(&self) -> Duration {
+        Duration::from_micros(self.measured_micros.load(Relaxed))
     }
 
     /// A request is sent.
@@ -89,6 +95,7 @@ impl Health {
     /// Its content began after `took`.
     pub fn succeeded(&self, model: &str, took: Duration) {
         self.measure(took);
+        average(&self.measured_micros, took.as_micros() as u64);
         self.streak.succeeded();
         self.update(model, Cooling::succeeded);
     }
@@ -178,5 +185,23 @@ impl Averages {
         let (factor, seen) = (self.factor(), input * 1000 / estimate.max(1));
         let next = if seen > factor { seen.min(factor + factor * 19 / 200) } else { seen.max(factor - factor / 200) };
         self.factor.store(next.clamp(500, 6000), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_makes_a_target_slow_but_is_no_measured_time() {
+        let health = Health::default();
+        let took = Duration::from_millis(7);
+        for _ in 0..10 {
+            health.failed(Cause::Overloaded, took, Outage { model: None, caller: None, asked: None });
+        }
+        assert!(health.first_content() >= took && health.measured_first_content().is_zero());
+
+        health.succeeded("m", took);
+        assert_eq!(health.measured_first_content(), took);
     }
 }

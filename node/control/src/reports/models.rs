@@ -58,7 +58,7 @@ pub(crate) fn states_of(views: &Views, route: &Route) -> impl Iterator<Item = Ta
             model: target.model_for(&model.name).into_owned(),
             attempts: health.attempts.load(Relaxed),
             failures: health.failures.load(Relaxed),
-            first_content_microseconds: health.first_content().as_micros() as u64,
+            first_content_microseconds: health.measured_first_content().as_micros() as u64,
             cooling_nodes: cooling.is_some().into(),
             cooling_milliseconds: cooling.unwrap_or_default().as_millis() as u64,
             last_failure: health.last_failure.load().as_deref().map_or("", |cause| cause.name()).to_owned(),
@@ -151,10 +151,11 @@ fn add_endpoint(sum: &mut EndpointState, node: &EndpointState) {
 }
 
 fn add(sum: &mut TargetState, node: TargetState) {
-    let weighted = |of: &TargetState| u128::from(of.first_content_microseconds) * u128::from(of.attempts);
-    let attempts = sum.attempts + node.attempts;
-    sum.first_content_microseconds = ((weighted(sum) + weighted(&node)) / u128::from(attempts.max(1))) as u64;
-    sum.attempts = attempts;
+    // A node that has had no content has no time to add.
+    let weight = |of: &TargetState| if of.first_content_microseconds == 0 { 0 } else { u128::from(of.attempts) };
+    let weighted = |of: &TargetState| u128::from(of.first_content_microseconds) * weight(of);
+    sum.first_content_microseconds = ((weighted(sum) + weighted(&node)) / (weight(sum) + weight(&node)).max(1)) as u64;
+    sum.attempts += node.attempts;
     sum.failures += node.failures;
     sum.running += node.running;
     sum.waiting += node.waiting;
