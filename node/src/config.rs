@@ -161,6 +161,8 @@ pub struct Config {
     pub kubernetes: Option<Kubernetes>,
     /// Whether Services with `listeners` get their ports. A state may have such Services although the settings have no routes.
     pub opens_route_ports: bool,
+    /// More time for reports on access, with which tests get them whole on a busy machine. It has no setting.
+    pub access_report_grace: Duration,
     pub pod: Option<PodSettings>,
     pub container_socket: Option<PathBuf>,
 }
@@ -320,6 +322,7 @@ impl Settings {
             domain,
             edition,
             ca_constraint: None,
+            access_report_grace: Duration::ZERO,
             opens_route_ports: kubernetes.as_ref().is_some_and(Kubernetes::serves_routes),
             data_dir,
             records,

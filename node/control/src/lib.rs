@@ -125,6 +125,8 @@ pub struct Hooks {
     pub request_reader: Option<Arc<dyn Reader>>,
     /// Answers `ReadCallContent`.
     pub call_content: Option<content::Source>,
+    /// Added to the time after which a report of who gains or loses access is cut short.
+    pub access_report_grace: std::time::Duration,
     /// Answers `Diagnose`.
     pub diagnosis: Option<cluster::diagnosis::Collector>,
     /// This node's statistics on disk.

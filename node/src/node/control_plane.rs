@@ -211,6 +211,7 @@ fn hooks(
     // Weak, since it holds the control plane and the replica, which hold these hooks.
     let (answering, collecting) = (Arc::downgrade(&claimed.served), Arc::downgrade(&claimed.served));
     Hooks {
+        access_report_grace: config.access_report_grace,
         own_authority: Some(Box::new(move |control, host| {
             let pem = control.open_key(callers_ca::CERTIFICATE).filter(|_| configured.of(host, || true).is_none())?;
             Some(String::from_utf8_lossy(&pem).into_owned())

@@ -9,6 +9,7 @@ use crate::{
         teams::{key, team},
     },
     support::{
+        PATIENCE,
         cluster::Cluster,
         llm::person,
         manifest::{inline, only, resource, rule, service, workload},
@@ -19,7 +20,7 @@ use crate::{
 /// They share a node, and each goes on from the one before.
 #[tokio::test]
 async fn commands_and_forms_say_who_gains_and_who_loses_access() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::adjusted(Default::default(), |config| config.access_report_grace = PATIENCE).await;
     let Some(shell) = shell(&cluster).await else { return };
     commands(&shell).await;
     rollbacks_and_earlier_keys(&cluster, &shell).await;

@@ -57,7 +57,8 @@ async fn compared(
     touched.into_iter().find(|((kind, _), touched)| touched.changed && bears_on_access(*kind))?;
     let selection = selection(&inner, &actor)?;
 
-    let deadline = Instant::now() + WORK_WITHIN;
+    let grace = inner.hooks.access_report_grace;
+    let deadline = Instant::now() + WORK_WITHIN + grace;
     let comparing = async move {
         let writes = Some(writes).filter(|writes| (1..=WRITES_MAX).contains(&writes.len()))?;
         let turn = inner.access_reports.clone().acquire_owned().await.ok()?;
@@ -70,7 +71,7 @@ async fn compared(
         work.await.ok()?
     };
     let cut_short = || CompareAccessResponse { changes: Vec::new(), warnings: vec![CUT_SHORT.to_owned()] };
-    Some(timeout(WITHIN, comparing).await.ok().flatten().unwrap_or_else(cut_short))
+    Some(timeout(WITHIN + grace, comparing).await.ok().flatten().unwrap_or_else(cut_short))
 }
 
 fn selection(inner: &Inner, actor: &Actor) -> Option<Selection> {
