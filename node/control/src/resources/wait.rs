@@ -11,6 +11,7 @@ use crate::{Inner, change::rejection::Rejection};
 
 /// No call waits longer. Whoever wants to know on asks again, and is authenticated and authorized again.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 fn patience(milliseconds: u32) -> Duration {
     match milliseconds {
@@ -30,10 +31,11 @@ pub async fn for_index(inner: &Inner, request: &WaitForIndexRequest) -> WaitForI
             index => index,
         };
         views.reached(index).await;
-        match replica.known_members().len() {
-            0 | 1 => true,
-            _ => replica.reached_everywhere(index).await.is_ok(),
+        // It fails while there is no leader, and an election may end within the caller's time.
+        while replica.known_members().len() > 1 && replica.reached_everywhere(index).await.is_err() {
+            tokio::time::sleep(RETRY_AFTER).await;
         }
+        true
     };
     let reached = tokio::time::timeout(patience(request.timeout_milliseconds), everywhere).await;
     WaitForIndexResponse { reached: reached.unwrap_or(false), index: views.index() }
