@@ -43,19 +43,24 @@ pub use tier::by_tier;
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Asks again and again until there is something; fails the test if there never is.
-pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub fn until<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {
+    until_within(PATIENCE, what, probe)
+}
+
+/// The same for what includes a wait of the product's own.
+pub async fn until_within<T>(patience: Duration, what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(found) = probe().await {
             return found;
         }
-        pause(what, start).await;
+        pause(what, start, patience).await;
     }
 }
 
 /// A probe often takes milliseconds of CPU time, so a wait that began at `start` probes ever more rarely.
-async fn pause(what: &str, start: Instant) {
-    assert!(start.elapsed() < PATIENCE, "waited in vain: {what}");
+async fn pause(what: &str, start: Instant, patience: Duration) {
+    assert!(start.elapsed() < patience, "waited in vain: {what}");
     tokio::time::sleep((start.elapsed() / 8).clamp(Duration::from_millis(5), Duration::from_millis(250))).await;
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::process::{Child, Command};
 
-use super::{api::Api, cluster::DOMAIN, skip, soon, until};
+use super::{PATIENCE, api::Api, cluster::DOMAIN, skip, soon, until, until_within};
 
 /// A node that serves, as its own process; killed when dropped.
 pub struct Process {
@@ -112,7 +112,8 @@ impl Process {
         arguments.extend_from_slice(more);
         command.args(arguments).envs(environment.iter().copied()).stdout(Stdio::null()).stderr(file);
         let mut child = command.spawn().unwrap();
-        let started = until("the node to serve", async || {
+        // A member also waits for an election and catches up, perhaps beside the load of its test.
+        let started = until_within(3 * PATIENCE, "the node to serve", async || {
             let text = fs::read_to_string(&errors).unwrap();
             if let Some(line) = text.lines().find(|line| line.contains(" ready ")) {
                 let metrics = text.lines().find(|line| line.contains("metrics and health"));

@@ -8,13 +8,15 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use octelium_api::{
-    control::{RemoveNodeRequest, node::Role},
+    control::{RemoveNodeRequest, WaitForIndexRequest, node::Role},
     core::event::Type,
 };
 use octelium_testkit::{
+    PATIENCE,
     cluster::DOMAIN,
     fixtures::{
         archive::{PASSPHRASE, backup_after, config, failure, restore, status},
@@ -25,7 +27,7 @@ use octelium_testkit::{
     http::{Connection, get},
     manifest::{inline, resource, rule, secret, text, workload},
     process::{Process, client_program},
-    tool, until,
+    tool, until, until_within,
     upstream::{Reply, Upstream, answer},
 };
 use serde_json::json;
@@ -149,12 +151,16 @@ async fn the_next_leader_makes_an_interrupted_backup_and_a_node_uploads_its_reco
     let (api, leaver) = (members[(leader + 1) % 3].api(&members[0]).await, (leader + 2) % 3);
     let refused = Connection::plain(members[leaver].process().http).await.call(&get("nowhere", "/")).await;
     let archive = config(&bucket.url(), json!({ "records": true }));
-    api.apply(&[secret("backup", PASSPHRASE), secret("bucket", "key"), archive]).await;
+    let index = api.apply(&[secret("backup", PASSPHRASE), secret("bucket", "key"), archive]).await.index;
 
     let cut =
         until("an upload", async || bucket.seen().into_iter().find(|it| it.target.starts_with("/backups/"))).await;
     members[leader].process.take().unwrap().kill().await;
-    failure(&api, "stopped or lost the lead").await;
+    let wait = WaitForIndexRequest { index, timeout_milliseconds: 20_000 };
+    assert!(api.control().wait_for_index(wait).await.unwrap().into_inner().reached, "a wait outlasts the election");
+    failure(&api, "stopped or lost the lead during it, so the next one waits 10 s").await;
+    let uploads = || bucket.seen().iter().filter(|it| it.target.starts_with("/backups/")).count();
+    until_within(PATIENCE + Duration::from_secs(10), "another upload", async || (uploads() > 1).then_some(())).await;
     assert!(!backup_after(&api, "").await.last_url.ends_with(&cut.target));
     let remove = async |id| api.control().remove_node(RemoveNodeRequest { id, force: false }).await;
     until("the removal of the lost node", async || remove(members[leader].id()).await.ok()).await;
