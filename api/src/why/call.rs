@@ -113,7 +113,9 @@ fn budget(budget: &CallBudget) -> String {
     let amount = |amount| if budget.is_money { dollars(amount) } else { format!("{amount} tokens") };
     let what = if budget.is_refusing { "refused it".to_owned() } else { format!("charged {}", amount(budget.charged)) };
     let head = joined(" ", &[format!("`{}`", budget.name), after("for", &budget.key), what]);
-    format!("{head}; {} of {} used", amount(budget.used), amount(budget.limit))
+    // A record has only what was left, so it doesn't show overspending.
+    let at_least = if budget.used >= budget.limit { "at least " } else { "" };
+    format!("{head}; {at_least}{} of {} used", amount(budget.used), amount(budget.limit))
 }
 
 /// Without rounding, since one call often costs less than a cent.

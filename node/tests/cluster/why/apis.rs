@@ -119,6 +119,9 @@ async fn one_rule_on_an_operation_is_named_for_curl_and_for_its_tool() {
         ],
     );
     assert_eq!(sample(tool("getOrder", r#"{"id": 1}"#)).await.verdict(), Verdict::Allowed);
+    for (asked, has_hint) in [(request("", "tools"), true), (tool("getOrder", r#"{"id": 1}"#), false)] {
+        assert_eq!(sample(asked).await.notes.concat().contains("`--tool NAME`"), has_hint);
+    }
     assert_eq!(sample(tool("getOrder", "{}")).await.verdict(), Verdict::Refused);
 
     let client = Client::connect(cluster.http, MODERN, Some(&token)).await;

@@ -196,12 +196,15 @@ async fn a_team_sees_its_own_budgets_and_no_provider_of_others() {
         let id = id_of(&gateway, &gateway.ask(&ask.max(50).by(&bot)).await).await;
         seen.push((explained(&viewer, &id).await, explained(&gateway.api, &id).await));
     }
-    let [(failed, of_root), (at_own, at_own_of_root), (refused, _)] = &seen[..] else { panic!("three were sent") };
+    let [(failed, of_root), (at_own, at_own_of_root), (refused, refused_of_root)] = &seen[..] else {
+        panic!("three were sent")
+    };
     assert!(of_root.summary.ends_with("The mock failed.") && why::text(at_own_of_root).contains("$7654.321"));
     assert_eq!(failed.summary, "The gateway let it pass, and the provider answered with the status 400.");
     assert!(failed.call.as_ref().unwrap().attempts.is_empty() && at_own.call.as_ref().unwrap().attempts.len() == 1);
-    assert_lines(&why::text(at_own), &["Budget    `payments` charged $0.0006; $0.0006 of $0.0006 used"]);
-    assert_lines(&why::text(refused), &["Budget    `payments` refused it; $0.0006 of $0.0006 used"]);
+    assert_lines(&why::text(at_own), &["Budget    `payments` charged $0.0006; at least $0.0006 of $0.0006 used"]);
+    assert_lines(&why::text(refused), &["Budget    `payments` refused it; at least $0.0006 of $0.0006 used"]);
+    assert!(refused_of_root.advice.contains("`octeliumctl get budget payments`"), "{}", refused_of_root.advice);
     assert_eq!(refused.cause(), Cause::Budget);
     let all = format!("{failed:?} {at_own:?} {refused:?} {}", records(&viewer, false).await);
     assert!(!all.contains("7654321000") && !all.contains("The mock failed"), "{all}");

@@ -172,6 +172,9 @@ impl Case {
             all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
             all.notes.extend(self.budgets(&all.model, censor));
         }
+        if all.mcp_method.is_empty() && self.route.as_ref().is_some_and(|route| route.mcp.is_some()) {
+            all.notes.push("This request calls no tool. To ask about one, add `--tool NAME`.".to_owned());
+        }
         if self.is_assumed
             && self
                 .session

@@ -316,7 +316,10 @@ fn of_tool(all: &Explanation, code: Code, (service, id): (&str, &str)) -> Words 
 fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
     let Explanation { plugin, service, .. } = all;
     let the = |kind: &str| if plugin.is_empty() { format!("A {kind}") } else { format!("The {kind} `{plugin}`") };
-    let counters = format!("`octeliumctl get ratelimits {service}`");
+    let counters = match all.call.iter().flat_map(|call| &call.budgets).find(|budget| budget.is_refusing) {
+        Some(budget) if budget.is_resource => format!("`octeliumctl get budget {}`", budget.name),
+        _ => format!("`octeliumctl get ratelimits {service}`"),
+    };
     let (sentence, edit) =
         (code.sentence().replace("SERVICE", service), format!("`octeliumctl edit service {service}`"));
     let see = || format!("The manual explains `{}` on its page of errors.", code.text());

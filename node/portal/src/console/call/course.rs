@@ -92,12 +92,13 @@ pub fn budgets(call: &Call) -> Vec<Budget> {
                 [budget.charged, budget.used, budget.limit].map(|tokens| format!("{} tokens", words::number(tokens)))
             }
         };
+        let at_least = if budget.used >= budget.limit { "at least " } else { "" };
         Budget {
             name: text::cut(&budget.name, 200),
             key: text::cut(&budget.key, 200),
             is_refusing: budget.is_refusing,
             charged,
-            used: if budget.limit == 0 { String::new() } else { format!("{used} of {limit}") },
+            used: if budget.limit == 0 { String::new() } else { format!("{at_least}{used} of {limit}") },
             meter: (budget.limit > 0).then(|| chart::meter(budget.used, budget.limit, "Used")),
         }
     });
