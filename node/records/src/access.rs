@@ -14,6 +14,7 @@ mod bodies;
 mod frames;
 mod handover;
 mod index;
+mod keys;
 mod maintenance;
 mod name;
 mod outlook;

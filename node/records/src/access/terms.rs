@@ -10,7 +10,10 @@ use memchr::{
     memmem::{self, Finder},
 };
 
-use super::SECOND;
+use super::{
+    SECOND,
+    keys::{Colons, is, strip},
+};
 
 const API_SERVICE: &[u8] = b"default.octelium-api";
 /// The lengths at which the names of models are indexed.
@@ -132,52 +135,19 @@ impl Term<'_> {
 struct Keys {
     id: Finder<'static>,
     ended: Finder<'static>,
-    info: Finder<'static>,
-    denied: Finder<'static>,
-    reference: Finder<'static>,
     uid: Finder<'static>,
     name: Finder<'static>,
-    asset: Finder<'static>,
-    object: Finder<'static>,
-    request_id: Finder<'static>,
-    is_true: Finder<'static>,
-    shadow: Finder<'static>,
-    plugin: Finder<'static>,
-    client: Finder<'static>,
-    failures: [Finder<'static>; 2],
-    models: [Finder<'static>; 3],
 }
 
 static KEYS: LazyLock<Keys> = LazyLock::new(|| Keys {
     id: Finder::new(r#""id":""#),
     ended: Finder::new(r#""endedAt":""#),
-    info: Finder::new(r#""info":{"#),
-    denied: Finder::new(r#""status":"DENIED""#),
-    reference: Finder::new(r#"Ref":{"#),
     uid: Finder::new(r#""uid":""#),
     name: Finder::new(r#""name":""#),
-    asset: Finder::new(r#""path":"/assets/"#),
-    object: Finder::new(r#"":{"#),
-    request_id: Finder::new("equestI"),
-    is_true: Finder::new(r#"":true"#),
-    shadow: Finder::new(r#""shadow":["#),
-    plugin: Finder::new(r#""plugin":"#),
-    client: Finder::new(r#""clientAddress":"#),
-    failures: [r#""cause":"#, r#""grpcStatus":"#].map(Finder::new),
-    models: [r#""requested":""#, r#""effective":""#, r#""reported":""#].map(Finder::new),
 });
 
 fn after<'a>(key: &Finder<'_>, bytes: &'a [u8]) -> Option<&'a [u8]> {
     Some(&bytes[key.find(bytes)? + key.needle().len()..])
-}
-
-/// Calls `found` with what is before and after each occurrence.
-fn each<'a>(key: &Finder<'_>, mut bytes: &'a [u8], mut found: impl FnMut(&'a [u8], &'a [u8])) {
-    while let Some(at) = key.find(bytes) {
-        let before = &bytes[..at];
-        bytes = &bytes[at + key.needle().len()..];
-        found(before, bytes);
-    }
 }
 
 /// Up to the next quote.
@@ -219,86 +189,120 @@ pub(super) fn parse_time(text: &[u8]) -> Option<i64> {
 
 /// Replaces `hashes` with those of a record's terms, and returns when it ended. `None` if the line isn't a record.
 pub(super) fn read(line: &[u8], hashes: &mut Vec<u32>) -> Option<i64> {
-    let keys = &*KEYS;
     hashes.clear();
+    let from_end = after(&KEYS.ended, line)?;
+    let mut found = Found { id: id(line), ..Found::default() };
     let mut add = |field: Field, value: &[u8]| hashes.push(field.hash(value));
-    let id = member(&keys.id, line);
-    add(Field::Id, id);
-    let from_end = after(&keys.ended, line)?;
-    let (common, rest) = from_end.split_at(keys.info.find(from_end)?);
 
-    let mut service = None;
-    each(&keys.reference, common, |key, reference| {
-        if key.ends_with(b"\"user") {
-            add(Field::User, member(&keys.name, reference));
-        } else if key.ends_with(b"\"service") {
-            let name = member(&keys.name, reference);
-            service = Some(name);
-            add(Field::Service, name);
-        } else if key.ends_with(b"\"namespace") {
-            add(Field::Team, member(&keys.uid, reference));
-        }
-    });
-    let is_denied = keys.denied.find(common).is_some();
-    let is_asset = || !is_denied && keys.asset.find(rest).is_some();
-    let is_administration = service.map_or_else(is_asset, |name| name == API_SERVICE);
-    add(if is_administration { Field::Administration } else { Field::Ordinary }, b"");
+    let info = found.read_common(from_end, &mut add)?;
+    found.read_rest(info, &mut add);
+    found.finish(&mut add);
+    parse_time(from_end)
+}
 
-    let mut has_failed = keys.failures.iter().any(|key| key.find(rest).is_some());
-    // A plugin has ended the request. Before the address, budgets and guards have the same key.
-    has_failed |= after(&keys.client, rest).is_some_and(|end| keys.plugin.find(end).is_some());
-    let mut task = None;
-    let mut credential = None;
-    each(&keys.object, rest, |key, object| {
-        if key.ends_with(b"\"team") {
-            add(Field::Team, member(&keys.uid, &object[..object.len().min(256)]));
-        } else if key.ends_with(b"\"task") {
-            // It is a record's last member, so no recorded body can take its place.
-            task = Some(&object[..object.len().min(TASK_BYTES)]);
-        } else if key.ends_with(b"\"key") {
-            // Only `task` follows it.
-            credential = object.strip_prefix(keys.name.needle());
-        } else if task.is_some() && key.ends_with(b"\"start") {
-            add(Field::TaskStart, b"");
-        } else if key.ends_with(b"\"response") {
-            has_failed |= matches!(object.strip_prefix(b"\"code\":"), Some([b'4'..=b'9', ..]));
-        } else {
-            has_failed |= key.ends_with(b"\"error");
+/// What is known of a record's terms only at its end.
+#[derive(Default)]
+struct Found<'a> {
+    id: &'a [u8],
+    service: Option<&'a [u8]>,
+    task: Option<&'a [u8]>,
+    credential: Option<&'a [u8]>,
+    is_denied: bool,
+    is_asset: bool,
+    has_failed: bool,
+    has_shadow: bool,
+}
+
+impl<'a> Found<'a> {
+    /// Reads `entry.common`, and returns the line from the value of `entry.info` on.
+    fn read_common(&mut self, bytes: &'a [u8], add: &mut impl FnMut(Field, &[u8])) -> Option<&'a [u8]> {
+        for colon in Colons::new(bytes) {
+            let key = &bytes[..colon];
+            let value = &bytes[colon + 1..];
+            if value.first() != Some(&b'{') {
+                self.is_denied |= is(key, br#""status""#) && strip(value, br#""DENIED""#).is_some();
+            } else if is(key, br#""userRef""#) {
+                add(Field::User, member(&KEYS.name, value));
+            } else if is(key, br#""serviceRef""#) {
+                add(Field::Service, self.service.insert(member(&KEYS.name, value)));
+            } else if is(key, br#""namespaceRef""#) {
+                add(Field::Team, member(&KEYS.uid, value));
+            } else if is(key, br#""info""#) {
+                return Some(value);
+            }
         }
-    });
-    if let Some(name) = credential {
-        add(Field::Key, text(name));
+        None
     }
-    if let Some(task) = task {
-        for key in [&keys.id, &keys.name] {
-            each(key, task, |_, value| add(Field::Task, text(value)));
+
+    fn read_rest(&mut self, bytes: &'a [u8], add: &mut impl FnMut(Field, &[u8])) {
+        let is_model = strip(bytes, br#"{"llm""#).is_some();
+        if is_model {
+            add(Field::ModelPrefix, b"");
+        }
+
+        let mut is_after_address = false;
+        for colon in Colons::new(bytes) {
+            let key = &bytes[..colon];
+            let [.., letter, b'"'] = key else { continue };
+            // The key's last letter rules out all but one or two.
+            match (letter, &bytes[colon + 1..]) {
+                (b'd' | b'D', [b'"', value @ ..]) if is(&key[..colon - 2], b"equestI") && text(value) != self.id => {
+                    add(Field::Id, text(value));
+                }
+                (b'd' | b'e', [b'"', value @ ..]) if is_model && names_model(key) => add_model(text(value), add),
+                (b'e', _) if is(key, br#""cause""#) => self.has_failed = true,
+                (b'e', value) if is(key, br#""response""#) => {
+                    self.has_failed |= matches!(strip(value, br#"{"code":"#), Some([b'4'..=b'9', ..]));
+                }
+                (b'd', [b't', ..]) => self.has_failed |= is(key, br#""isAborted""#),
+                (b'r', [b't', ..]) => self.has_failed |= is(key, br#"Error""#),
+                (b'r', [b'{', ..]) => self.has_failed |= is(key, br#""error""#),
+                (b's', _) if is(key, br#""grpcStatus""#) => self.has_failed = true,
+                (b's', _) => is_after_address |= is(key, br#""clientAddress""#),
+                // A plugin has ended the request. Before the address, budgets and guards have the same key.
+                (b'n', _) => self.has_failed |= is_after_address && is(key, br#""plugin""#),
+                (b'h', value) if is(key, br#""path""#) => self.is_asset |= strip(value, br#""/assets/"#).is_some(),
+                (b'w', [b'[', ..]) => self.has_shadow |= is(key, br#""shadow""#),
+                (b'm', [b'{', team @ ..]) if is(key, br#""team""#) => {
+                    add(Field::Team, member(&KEYS.uid, &team[..team.len().min(256)]));
+                }
+                // These are a record's last members, so no recorded body can take their place.
+                (b'y', [b'{', value @ ..]) if is(key, br#""key""#) => self.credential = strip(value, br#""name":""#),
+                (b'k', [b'{', task @ ..]) if is(key, br#""task""#) => self.task = Some(task),
+                (b't', [b'{', ..]) if self.task.is_some() && is(key, br#""start""#) => add(Field::TaskStart, b""),
+                _ => {}
+            }
         }
     }
-    each(&keys.is_true, rest, |key, _| has_failed |= key.ends_with(b"Error") || key.ends_with(b"\"isAborted"));
-    if rest.starts_with(br#""info":{"llm""#) {
-        add(Field::ModelPrefix, b"");
-        for key in &keys.models {
-            each(key, rest, |_, value| {
-                let model = text(value);
-                add(Field::Model, model);
-                PREFIX_BYTES
-                    .iter()
-                    .filter_map(|bytes| model.get(..*bytes))
-                    .for_each(|start| add(Field::ModelPrefix, start));
-            });
+
+    fn finish(&self, add: &mut impl FnMut(Field, &[u8])) {
+        add(Field::Id, self.id);
+        if let Some(name) = self.credential {
+            add(Field::Key, text(name));
         }
+        if let Some(task) = self.task.map(|task| &task[..task.len().min(TASK_BYTES)]) {
+            for key in [&KEYS.id, &KEYS.name] {
+                key.find_iter(task).for_each(|at| add(Field::Task, text(&task[at + key.needle().len()..])));
+            }
+        }
+
+        let is_administration = self.service.map_or(self.is_asset && !self.is_denied, |name| name == API_SERVICE);
+        add(if is_administration { Field::Administration } else { Field::Ordinary }, b"");
+        let marks =
+            [(Field::Denied, self.is_denied), (Field::Failed, self.has_failed), (Field::Shadow, self.has_shadow)];
+        marks.into_iter().filter(|(_, is_so)| *is_so).for_each(|(field, _)| add(field, b""));
     }
-    each(&keys.request_id, rest, |_, value| {
-        if let [b'd' | b'D', b'"', b':', b'"', value @ ..] = value
-            && text(value) != id
-        {
-            add(Field::Id, text(value));
-        }
-    });
-    let marks =
-        [(Field::Denied, is_denied), (Field::Failed, has_failed), (Field::Shadow, keys.shadow.find(rest).is_some())];
-    marks.into_iter().filter(|(_, is_so)| *is_so).for_each(|(field, _)| add(field, b""));
-    parse_time(common)
+}
+
+#[inline]
+fn names_model(key: &[u8]) -> bool {
+    is(key, br#""requested""#) || is(key, br#""effective""#) || is(key, br#""reported""#)
+}
+
+fn add_model(model: &[u8], add: &mut impl FnMut(Field, &[u8])) {
+    add(Field::Model, model);
+    // Every record of a model has the empty one.
+    PREFIX_BYTES[1..].iter().map_while(|bytes| model.get(..*bytes)).for_each(|start| add(Field::ModelPrefix, start));
 }
 
 /// Whether the release that has written these lines names keys in records.
