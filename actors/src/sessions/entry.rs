@@ -35,6 +35,10 @@ pub struct UserEntry {
     /// The Namespace of the team that it belongs to, or else those of the teams that it is a member of, by name.
     pub(crate) teams: Arc<[Arc<Stored>]>,
     pub(crate) belongs_to_team: bool,
+    /// See [`Principal::ledger_uid`]. This and the next are set by its first call to a model.
+    pub(crate) ledger_uid: OnceLock<Box<str>>,
+    /// The stored key of those of its accounts that have no other holder.
+    pub(crate) account_key: OnceLock<Box<str>>,
     /// `ctx.teams`.
     pub team_names: octelium_policy::Value,
     /// `ctx.user`. Its `spec.groups` include those from identity providers.

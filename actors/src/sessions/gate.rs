@@ -202,6 +202,8 @@ pub(super) mod tests {
             kind: user::spec::Type::Workload,
             standing,
             teams: Arc::default(),
+            ledger_uid: Default::default(),
+            account_key: Default::default(),
             belongs_to_team: false,
             user: resource(core::User::default()),
             groups: ResourceList::new(Vec::new()),

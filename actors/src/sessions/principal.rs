@@ -121,7 +121,7 @@ impl Principal {
 
     /// The [`octelium_api::budget::ledger_uid`] of its User.
     pub fn ledger_uid(&self) -> &str {
-        octelium_api::budget::ledger_uid(&self.user.user.stored().object)
+        self.user.ledger_uid.get_or_init(|| octelium_api::budget::ledger_uid(&self.user.user.stored().object).into())
     }
 
     /// Whether its User has left, or the one team that it works for is suspended.

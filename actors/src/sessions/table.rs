@@ -188,6 +188,8 @@ impl Table {
             standing: Standing::of(state, stored.object.uid()),
             team_names: team_names(teams.iter()),
             teams,
+            ledger_uid: Default::default(),
+            account_key: Default::default(),
             belongs_to_team: team.is_some(),
             user: Resource::new(stored.clone()),
             groups,

@@ -143,18 +143,24 @@ impl Amounts {
             Kind::User => session.map(|session| session.principal.ledger_uid()),
             _ => session.map(|session| &*session.credential.ledger_uid),
         };
-        let mut add = |limit: &Arc<TokenLimit>, key: &str| add(limit, &self.holders(key, uid_of).key(key));
+        let stored = |key: &str| self.holders(key, uid_of).key(key);
 
         let has_caps = portion != Portion::Total;
         if let Some((limit, known)) = self.per_end_user.as_ref().filter(|_| has_caps && !end_user.is_empty()) {
             let end_user = known.account(limit.budget.period.name_at(unix_nanos), user, end_user);
-            add(limit, &[END_USER, user, "/", end_user].concat());
+            add(limit, &stored(&[END_USER, user, "/", end_user].concat()));
         }
         if let Some(limit) = self.of_user(user, unix_nanos).filter(|_| has_caps) {
-            add(limit, &[USER, user].concat());
+            let key = || stored(&[USER, user].concat());
+            // Without a team, the key depends on neither the Budget nor the call.
+            let is_only_holder = self.team.is_none() && self.subject.is_none() && name::suffix(user).is_none();
+            match session.filter(|_| is_only_holder) {
+                Some(session) => add(limit, session.user.account_key.get_or_init(|| key().into())),
+                None => add(limit, &key()),
+            }
         }
         if let Some(limit) = self.total.as_ref().filter(|_| portion != Portion::Caps) {
-            add(limit, &self.total_key);
+            add(limit, &stored(&self.total_key));
         }
     }
 
