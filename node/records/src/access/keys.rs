@@ -1,26 +1,27 @@
-//! Finds the keys of a record in one pass, by their colons. They are too close together for `memchr`.
+//! Finds the keys of a record in one pass, by the colons or braces after them. Those are too close together for `memchr`.
 
 use wide::u8x16;
 
 const LANE_BYTES: usize = 16;
 const BLOCK_BYTES: usize = 64;
 
-/// The position of each colon, also of those within strings.
-pub struct Colons<'a> {
+/// Each position of a byte, also within strings.
+pub struct Positions<'a> {
+    wanted: u8,
     bytes: &'a [u8],
     /// Where the current block ends.
     end: usize,
-    /// Its remaining colons: bit `n` stands for byte `n`.
+    /// Its remaining matches: bit `n` stands for byte `n`.
     mask: u64,
 }
 
-impl<'a> Colons<'a> {
-    pub fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, end: 0, mask: 0 }
+impl<'a> Positions<'a> {
+    pub fn new(wanted: u8, bytes: &'a [u8]) -> Self {
+        Self { wanted, bytes, end: 0, mask: 0 }
     }
 }
 
-impl Iterator for Colons<'_> {
+impl Iterator for Positions<'_> {
     type Item = usize;
 
     #[inline(always)]
@@ -28,8 +29,8 @@ impl Iterator for Colons<'_> {
         while self.mask == 0 {
             let rest = self.bytes.get(self.end..)?;
             self.mask = match rest.first_chunk() {
-                Some(block) => mask(block),
-                None => mask(&padded(rest)),
+                Some(block) => mask(self.wanted, block),
+                None => mask(self.wanted, &padded(rest)),
             };
             self.end += BLOCK_BYTES;
         }
@@ -41,10 +42,10 @@ impl Iterator for Colons<'_> {
 }
 
 #[inline(always)]
-fn mask(block: &[u8; BLOCK_BYTES]) -> u64 {
+fn mask(wanted: u8, block: &[u8; BLOCK_BYTES]) -> u64 {
     let lanes = block.as_chunks::<LANE_BYTES>().0;
-    let colons = u8x16::new([b':'; LANE_BYTES]);
-    let of = |lane: usize| u64::from(u8x16::new(lanes[lane]).cmp_eq(colons).move_mask() as u16) << (LANE_BYTES * lane);
+    let wanted = u8x16::new([wanted; LANE_BYTES]);
+    let of = |lane: usize| u64::from(u8x16::new(lanes[lane]).cmp_eq(wanted).move_mask() as u16) << (LANE_BYTES * lane);
     of(0) | of(1) | of(2) | of(3)
 }
 
@@ -55,7 +56,7 @@ fn padded(rest: &[u8]) -> [u8; BLOCK_BYTES] {
     block
 }
 
-/// Whether `before`, which leads up to a colon, ends with these bytes. Unlike `ends_with`, it needs no call.
+/// Whether `before` ends with these bytes. Unlike `ends_with`, it needs no call.
 #[inline(always)]
 pub fn is<const N: usize>(before: &[u8], key: &[u8; N]) -> bool {
     before.last_chunk() == Some(key)

@@ -12,7 +12,7 @@ use memchr::{
 
 use super::{
     SECOND,
-    keys::{Colons, is, strip},
+    keys::{Positions, is, strip},
 };
 
 const API_SERVICE: &[u8] = b"default.octelium-api";
@@ -135,6 +135,7 @@ impl Term<'_> {
 struct Keys {
     id: Finder<'static>,
     ended: Finder<'static>,
+    denied: Finder<'static>,
     uid: Finder<'static>,
     name: Finder<'static>,
 }
@@ -142,6 +143,7 @@ struct Keys {
 static KEYS: LazyLock<Keys> = LazyLock::new(|| Keys {
     id: Finder::new(r#""id":""#),
     ended: Finder::new(r#""endedAt":""#),
+    denied: Finder::new(r#""status":"DENIED""#),
     uid: Finder::new(r#""uid":""#),
     name: Finder::new(r#""name":""#),
 });
@@ -216,18 +218,17 @@ struct Found<'a> {
 impl<'a> Found<'a> {
     /// Reads `entry.common`, and returns the line from the value of `entry.info` on.
     fn read_common(&mut self, bytes: &'a [u8], add: &mut impl FnMut(Field, &[u8])) -> Option<&'a [u8]> {
-        for colon in Colons::new(bytes) {
-            let key = &bytes[..colon];
-            let value = &bytes[colon + 1..];
-            if value.first() != Some(&b'{') {
-                self.is_denied |= is(key, br#""status""#) && strip(value, br#""DENIED""#).is_some();
-            } else if is(key, br#""userRef""#) {
+        for brace in Positions::new(b'{', bytes) {
+            let (before, value) = bytes.split_at(brace);
+            let [key @ .., b':'] = before else { continue };
+            if is(key, br#""userRef""#) {
                 add(Field::User, member(&KEYS.name, value));
             } else if is(key, br#""serviceRef""#) {
                 add(Field::Service, self.service.insert(member(&KEYS.name, value)));
             } else if is(key, br#""namespaceRef""#) {
                 add(Field::Team, member(&KEYS.uid, value));
             } else if is(key, br#""info""#) {
+                self.is_denied = KEYS.denied.find(before).is_some();
                 return Some(value);
             }
         }
@@ -241,7 +242,7 @@ impl<'a> Found<'a> {
         }
 
         let mut is_after_address = false;
-        for colon in Colons::new(bytes) {
+        for colon in Positions::new(b':', bytes) {
             let key = &bytes[..colon];
             let [.., letter, b'"'] = key else { continue };
             // The key's last letter rules out all but one or two.
