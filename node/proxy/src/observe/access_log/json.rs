@@ -37,33 +37,60 @@ impl<'a> Json<'a> {
     #[inline(always)]
     fn raw(&mut self, key: &'static str, value: &str) {
         self.key(key, b"\":");
+        self.raw_value(value);
+    }
+
+    // A record has a hundred members. With these inlined, its code alone would fill the processor's cache of instructions.
+    #[inline(never)]
+    fn raw_value(&mut self, value: &str) {
         self.0.extend_from_slice(value.as_bytes());
         self.0.push(b',');
     }
 
+    #[inline(never)]
+    fn number_value(&mut self, number: i64) {
+        match number {
+            0..=9 => self.0.extend_from_slice(&[b'0' + number as u8, b',']),
+            _ => self.raw_value(itoa::Buffer::new().format(number)),
+        }
+    }
+
+    /// Follows the opening quote, as does the next.
+    #[inline(never)]
+    fn plain_value(&mut self, text: &[u8]) {
+        self.0.extend_from_slice(text);
+        self.0.extend_from_slice(b"\",");
+    }
+
+    #[inline(never)]
+    fn text_value(&mut self, text: &str) {
+        let text = octelium_telemetry::truncate(text);
+        if needs_escape(text.as_bytes()) { self.escaped_value(text) } else { self.plain_value(text.as_bytes()) }
+    }
+
     #[cold]
-    fn escaped(&mut self, key: &'static str, text: &str) {
-        self.json(key, &Value::from(text));
+    fn escaped_value(&mut self, text: &str) {
+        self.raw_value(&visible(Value::from(text).to_string())[1..]);
     }
 }
 
 impl Members for Json<'_> {
     #[inline(always)]
     fn text(&mut self, key: &'static str, text: &str) {
-        let text = octelium_telemetry::truncate(text);
-        if needs_escape(text.as_bytes()) { self.escaped(key, text) } else { self.plain(key, text.as_bytes()) }
+        self.key(key, b"\":\"");
+        self.text_value(text);
     }
 
     #[inline(always)]
     fn plain(&mut self, key: &'static str, text: &[u8]) {
         self.key(key, b"\":\"");
-        self.0.extend_from_slice(text);
-        self.0.extend_from_slice(b"\",");
+        self.plain_value(text);
     }
 
     #[inline(always)]
     fn number(&mut self, key: &'static str, number: i64) {
-        self.raw(key, itoa::Buffer::new().format(number));
+        self.key(key, b"\":");
+        self.number_value(number);
     }
 
     #[inline(always)]
