@@ -16,6 +16,7 @@ use octelium_consensus::{
     State, Write,
     spawn::{boxed, spawn_blocking},
     state::keyspace,
+    tick,
 };
 use octelium_login::jwt::SKEW_SECONDS;
 use octelium_tokens::{browser::random, seal};
@@ -89,10 +90,10 @@ pub(super) fn sweep(plan: &mut Plan) {
 impl Logins {
     /// Rechecks log-ins whenever this node leads. Goes on until it is dropped.
     pub async fn run_rechecks(self) {
-        let (mut tasks, mut ticks) = (JoinSet::new(), ticks());
+        let mut tasks = JoinSet::new();
         let mut running: HashMap<String, AbortHandle> = HashMap::new();
         loop {
-            ticks.tick().await;
+            tick::sleep(TICK).await;
             while tasks.try_join_next().is_some() {}
             running.retain(|_, task| !task.is_finished());
             if !self.0.store.replica.is_leader() {
