@@ -9,7 +9,8 @@ Scenarios:
     tool toolplain            a tool call of 1 KiB through mode MCP, and through a plain Service
 
 The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It is the
-worker's, and leaves out the kernel and the other threads, whose work goes with the time.
+worker's, and leaves out the kernel and the other threads, whose work goes with the time. So does the flushing of records: with
+those on, a busy machine raises the count.
 
 Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release).
 They must be built without `-C target-cpu`, as valgrind doesn't know all instructions. ACCESS_LOG names a file for access records, which
