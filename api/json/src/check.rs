@@ -13,7 +13,7 @@ const STRICT_DEPTH_MAX: usize = 127;
 const KEYS_MAX: usize = 1 << 19;
 /// So many are compared sooner than sorted.
 const FEW_KEYS: usize = 8;
-const LONG_STRING_BYTES: usize = 1024;
+const LONG_STRING_BYTES: usize = 256;
 
 /// Why a body is refused. It names a position and none of the body's text, which records must not hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

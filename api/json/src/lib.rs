@@ -12,6 +12,9 @@ pub use self::{
     scan::weigh_characters,
 };
 
+/// The longest name that a key can [resemble](resembled).
+const NAME_BYTES_MAX: usize = 64;
+
 /// The bytes of one value. A member that is missing, `null` or of another type reads as empty.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Json<'a>(&'a [u8]);
@@ -143,6 +146,9 @@ impl<'a> Json<'a> {
 
     /// A number.
     pub fn number(self) -> Option<f64> {
+        if let Some(count) = self.digits() {
+            return Some(count as f64);
+        }
         let is_number = self.0.first().is_some_and(|first| matches!(first, b'-' | b'0'..=b'9'));
         str::from_utf8(self.0).ok().filter(|_| is_number)?.parse().ok()
     }
@@ -150,11 +156,16 @@ impl<'a> Json<'a> {
     /// A whole number that isn't negative. `100.0` is one, as some languages write it so.
     #[inline]
     pub fn count(self) -> Option<u64> {
-        // Most are indexes and counts of tokens, which need no parser of floats.
-        if (1..=f64::DIGITS as usize).contains(&self.0.len()) && self.0.iter().all(u8::is_ascii_digit) {
-            return Some(self.0.iter().fold(0, |count, digit| count * 10 + u64::from(digit - b'0')));
-        }
-        self.number().filter(|number| *number >= 0.0 && number.fract() == 0.0).map(|number| number as u64)
+        self.digits().or_else(|| {
+            self.number().filter(|number| *number >= 0.0 && number.fract() == 0.0).map(|number| number as u64)
+        })
+    }
+
+    /// Most numbers are indexes and counts of tokens, which need no parser of floats.
+    #[inline]
+    fn digits(self) -> Option<u64> {
+        let digits = Some(self.0).filter(|digits| (1..=f64::DIGITS as usize).contains(&digits.len()))?;
+        digits.iter().try_fold(0, |count, digit| digit.is_ascii_digit().then(|| count * 10 + u64::from(digit - b'0')))
     }
 }
 
@@ -170,27 +181,42 @@ pub fn string(text: &str) -> String {
 }
 
 /// Which of `names` some server may take `key` for. Go ignores case, by Unicode's rules, and Google's APIs ignore underscores.
-pub fn resembled<'n>(mut key: &[u8], names: impl IntoIterator<Item = &'n str>) -> Option<usize> {
-    // No name is longer. The key is read once, however many names there are.
-    let (mut folded, mut length) = ([0; 64], 0);
-    loop {
+pub fn resembled<'n>(key: &[u8], names: impl IntoIterator<Item = &'n str>) -> Option<usize> {
+    // An unusual key is read once, however many names there are.
+    let is_usual = key.len() <= NAME_BYTES_MAX && key.is_ascii() && !key.starts_with(b"_");
+    let key = if is_usual { Cow::Borrowed(key) } else { Cow::Owned(letters(key)?) };
+    names.into_iter().position(|name| has_same_letters(&key, name.as_bytes()))
+}
+
+/// A key without underscores, and with ASCII for what Unicode folds to that; `None` if no name is so long.
+#[cold]
+fn letters(mut key: &[u8]) -> Option<Vec<u8>> {
+    let mut letters = Vec::with_capacity(NAME_BYTES_MAX);
+    while letters.len() <= NAME_BYTES_MAX {
         let letter;
         (letter, key) = match key {
-            [] => break,
+            [] => return Some(letters),
             // The long s and the Kelvin sign.
             [0xc5, 0xbf, rest @ ..] => (b's', rest),
             [0xe2, 0x84, 0xaa, rest @ ..] => (b'k', rest),
-            [byte, rest @ ..] => (byte.to_ascii_lowercase(), rest),
+            [byte, rest @ ..] => (*byte, rest),
         };
         if letter != b'_' {
-            *folded.get_mut(length)? = letter;
-            length += 1;
+            letters.push(letter);
         }
     }
-    names.into_iter().position(|name| {
-        let letters = name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase());
-        letters.eq(folded[..length].iter().copied())
-    })
+    None
+}
+
+#[inline]
+fn has_same_letters(mut key: &[u8], mut name: &[u8]) -> bool {
+    loop {
+        (key, name) = match (key, name) {
+            ([a, key @ ..], [b, name @ ..]) if a == b || a ^ b == 0x20 && a.is_ascii_alphabetic() => (key, name),
+            ([b'_', key @ ..], name) | (key, [b'_', name @ ..]) => (key, name),
+            _ => return key.is_empty() && name.is_empty(),
+        };
+    }
 }
 
 /// The same for one name.

@@ -26,8 +26,20 @@ impl Block {
             filled[..rest.len()].copy_from_slice(rest);
             &filled
         };
-        let lanes = whole.as_chunks().0;
-        Some(Self([u8x16::new(lanes[0]), u8x16::new(lanes[1]), u8x16::new(lanes[2]), u8x16::new(lanes[3])]))
+        Some(Self::new(whole))
+    }
+
+    #[inline(always)]
+    fn new(bytes: &[u8; BLOCK_BYTES]) -> Self {
+        let lanes = bytes.as_chunks().0;
+        Self([u8x16::new(lanes[0]), u8x16::new(lanes[1]), u8x16::new(lanes[2]), u8x16::new(lanes[3])])
+    }
+
+    /// What `test` sets in any lane. That costs less than a mask.
+    #[inline(always)]
+    fn union(self, test: impl Fn(u8x16) -> u8x16) -> u8x16 {
+        let [a, b, c, d] = self.0;
+        test(a) | test(b) | test(c) | test(d)
     }
 
     /// The bytes in which `test` sets the highest bit.
@@ -37,10 +49,11 @@ impl Block {
         of(0) | of(1) | of(2) | of(3)
     }
 
+    /// The union of its control characters.
     #[inline(always)]
-    fn controls(self) -> u64 {
+    fn controls(self) -> u8x16 {
         let [a, b, c, d] = self.0;
-        if is_control(a.min(b).min(c.min(d))).any() { self.mask(is_control) } else { 0 }
+        is_control(a.min(b).min(c.min(d)))
     }
 }
 
@@ -52,6 +65,11 @@ fn is(lane: u8x16, byte: u8) -> u8x16 {
 #[inline(always)]
 fn is_control(lane: u8x16) -> u8x16 {
     lane.min(u8x16::new([0x1f; LANE_BYTES])).cmp_eq(lane)
+}
+
+#[inline(always)]
+fn is_usual_letter(lane: u8x16) -> u8x16 {
+    is(lane, b'n') | is(lane, b't') | is(lane, b'r')
 }
 
 /// Follows escapes from block to block.
@@ -96,8 +114,42 @@ pub(super) fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     at
 }
 
+/// Skips whole blocks without a quote, a backslash or a control character, such as those of an image.
+#[inline(always)]
+fn skip_plain(bytes: &[u8], at: usize) -> usize {
+    let blocks = bytes.get(at..).unwrap_or_default().as_chunks().0.iter().map(Block::new);
+    let is_plain = |block: &Block| (block.union(|lane| is(lane, b'"') | is(lane, b'\\')) | block.controls()).none();
+    at + BLOCK_BYTES * blocks.take_while(is_plain).count()
+}
+
+/// Skips whole blocks of valid text in which no backslash is escaped. There a byte is escaped if the one before it is a
+/// backslash, which needs no masks. Neither `at` nor the result is within an escape.
+#[inline(always)]
+fn skip_simple(bytes: &[u8], at: usize) -> usize {
+    let Some(shifted @ [first, rest @ ..]) = bytes.get(at - 1..) else { return at };
+    if *first == b'\\' {
+        return at;
+    }
+
+    let mut end = at;
+    for (before, block) in shifted.as_chunks().0.iter().zip(rest.as_chunks().0) {
+        let before = Block::new(before);
+        let block = Block::new(block);
+        let stops = |lane: usize| {
+            let escaped = is(before.0[lane], b'\\');
+            escaped ^ (is(block.0[lane], b'"') | escaped & is_usual_letter(block.0[lane]))
+        };
+        if (stops(0) | stops(1) | stops(2) | stops(3) | block.controls()).any() {
+            break;
+        }
+        end += BLOCK_BYTES;
+    }
+    end - usize::from(bytes[end - 1] == b'\\')
+}
+
 /// The position after the string that `at` lies in, though not within an escape.
-pub(super) fn string_end(bytes: &[u8], mut at: usize) -> Option<usize> {
+pub(super) fn string_end(bytes: &[u8], at: usize) -> Option<usize> {
+    let mut at = skip_plain(bytes, at);
     let mut escapes = Escapes::default();
     loop {
         let block = Block::at(bytes, at)?;
@@ -111,16 +163,20 @@ pub(super) fn string_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 /// Where a string stops being valid text with the usual escapes: at its closing quote, a control character, the backslash of
 /// another escape, or the end of the bytes.
-pub(super) fn usual_end(bytes: &[u8], mut at: usize) -> usize {
+pub(super) fn usual_end(bytes: &[u8], at: usize) -> usize {
+    let mut at = skip_simple(bytes, skip_plain(bytes, at));
     let mut escapes = Escapes::default();
     while let Some(block) = Block::at(bytes, at) {
-        let (quotes, backslashes) = (block.mask(|lane| is(lane, b'"')), block.mask(|lane| is(lane, b'\\')));
+        let quotes = block.mask(|lane| is(lane, b'"'));
+        let backslashes = block.mask(|lane| is(lane, b'\\'));
         let escaped = escapes.of(backslashes);
         let mut unusual = escaped & !(quotes | backslashes);
         if unusual != 0 {
-            unusual &= !block.mask(|lane| is(lane, b'n') | is(lane, b't') | is(lane, b'r'));
+            unusual &= !block.mask(is_usual_letter);
         }
-        let stops = quotes & !escaped | unusual | block.controls();
+
+        let controls = if block.controls().any() { block.mask(is_control) } else { 0 };
+        let stops = quotes & !escaped | unusual | controls;
         if stops != 0 {
             let first = stops.trailing_zeros();
             return at + first as usize - (escaped >> first & 1) as usize;
@@ -155,6 +211,12 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
                 }
                 brackets &= brackets - 1;
             }
+        } else {
+            // In a long text, only the backslashes before the next quote matter.
+            let blocks = bytes.get(at + BLOCK_BYTES..)?.as_chunks().0.iter().map(Block::new);
+            at += BLOCK_BYTES * blocks.take_while(|block| block.union(|lane| is(lane, b'"')).none()).count();
+            let backslashes = bytes[..at + BLOCK_BYTES].iter().rev().take_while(|byte| **byte == b'\\');
+            escapes.is_open = backslashes.count() % 2 == 1;
         }
         at += BLOCK_BYTES;
     }
@@ -162,6 +224,10 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 /// How many bytes are ASCII, plus twice as many as begin a longer character of UTF-8.
 pub fn weigh_characters(text: &[u8]) -> u64 {
+    if text.is_ascii() {
+        return text.len() as u64;
+    }
+
     // Written out, as a release build's link-time optimization vectorizes no loops.
     let (lanes, rest) = text.as_chunks::<LANE_BYTES>();
     let mut weight = text.len() as i64;

@@ -2,7 +2,7 @@
 
 use octelium_llm::{
     edit::{self, Change},
-    json::{Json, check},
+    json::{Json, check, resembles},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
@@ -85,13 +85,27 @@ proptest! {
 fn escapes_and_brackets_count_at_every_place_of_a_block() {
     let pieces =
         [r#"\\"#, r#"\""#, r#"\\\""#, r"\n", r"\u00e9", r"\/", "é", "]}", "[{", r"\x", r"\", "\"", "\n", "\\\n"];
-    for (before, length) in ["", r"\t"].into_iter().flat_map(|before| (0..135).map(move |length| (before, length))) {
+    for (before, length) in ["", r"\t"].into_iter().flat_map(|before| (0..200).map(move |length| (before, length))) {
         for piece in pieces {
             let text = format!(r#"{{"a":["{before}{}{piece}"#, "x".repeat(length));
             properties::json(text.as_bytes());
             properties::json(format!(r#"{text}",{{"{piece}":[]}}],"b":1}}"#).as_bytes());
+            // Only whole blocks are skipped.
+            properties::json(format!(r#"{text}{:130}"],"b":1}}"#, "").as_bytes());
         }
     }
+}
+
+#[test]
+fn a_key_resembles_a_name_whatever_its_case_and_underscores() {
+    let padded = format!("max{}tokens", "_".repeat(100));
+    for key in ["max_tokens", "MAXTOKENS", "_max__Tokens_", "max_to\u{212a}en\u{17f}", &padded] {
+        assert!(resembles(key.as_bytes(), "max_tokens"), "{key}");
+    }
+    for key in ["", "_", "max_token", "max_tokenss", "max\x7ftokens", "max-tokens", "máx_tokens"] {
+        assert!(!resembles(key.as_bytes(), "max_tokens"), "{key}");
+    }
+    assert!(resembles(b"Meta", "_meta"));
 }
 
 #[test]
