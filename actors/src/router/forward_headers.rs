@@ -22,7 +22,10 @@ impl FromIterator<String> for HeaderNames {
 /// Whether a header's name fits a pattern in lower case.
 #[inline]
 pub fn matches(pattern: &str, name: &[u8]) -> bool {
-    let start = pattern.strip_suffix('*');
-    start.map_or(name.len() == pattern.len(), |start| name.len() >= start.len())
-        && normalized_name(start.unwrap_or(pattern).as_bytes()).zip(normalized_name(name)).all(|(a, b)| a == b)
+    let (start, name) = match pattern.as_bytes() {
+        [start @ .., b'*'] => (start, name.get(..start.len()).unwrap_or(name)),
+        whole => (whole, name),
+    };
+    let is_same = |(a, b): (&u8, &u8)| a == b || normalized_name(&[*a]).eq(normalized_name(&[*b]));
+    start.len() == name.len() && start.iter().zip(name).all(is_same)
 }

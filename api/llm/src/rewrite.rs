@@ -88,7 +88,9 @@ impl Rewrite<'_> {
             }
         }
         let mut edited = (!changes.is_empty()).then(|| edit::apply(body, &changes))?;
-        edited.splice(..0, before.iter().copied());
+        if !before.is_empty() {
+            edited.splice(..0, before.iter().copied());
+        }
         edited.extend_from_slice(after);
         Some(edited)
     }

@@ -1,6 +1,9 @@
 //! Takes what translations have given out back out of a history, for a provider that gets the request untranslated. It would
 //! refuse another's signature, and an ID that is so long.
 
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
 use octelium_llm::{Endpoint, Protocol, Recognized, json::Json};
 
 use crate::{
@@ -9,6 +12,9 @@ use crate::{
     signature::{MARKER, split},
 };
 
+static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER));
+static GEMINI_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(thought_signature::MARKER));
+
 /// The request without wrapped signatures and the reasoning that they belong to; `None` if it has none.
 pub fn without_signatures(route: &Recognized, body: &[u8]) -> Option<Vec<u8>> {
     use Endpoint as E;
@@ -16,8 +22,9 @@ pub fn without_signatures(route: &Recognized, body: &[u8]) -> Option<Vec<u8>> {
         route.endpoint,
         E::ChatCompletions | E::Responses | E::Compact | E::Messages | E::GenerateContent | E::CountTokens
     );
-    let marker = if route.protocol == Protocol::Gemini { thought_signature::MARKER } else { MARKER };
-    memchr::memmem::find(body, marker.as_bytes()).filter(|_| has_history)?;
+    let finder = if route.protocol == Protocol::Gemini { &GEMINI_FINDER } else { &FINDER };
+    has_history.then_some(finder)?.find(body)?;
+
     let mut cleaner = Cleaner { out: Vec::with_capacity(body.len()), has_changed: false };
     cleaner.object(Json::new(body), 0);
     cleaner.out.pop();

@@ -218,7 +218,8 @@ pub struct Thinking<'a> {
 
 impl Thinking<'_> {
     pub fn set_effort(&mut self, name: &str, value: Json<'_>, losses: &mut Losses) {
-        self.effort = EFFORTS.iter().map(|(effort, _)| *effort).find(|effort| *effort == word(value));
+        let asked = word(value);
+        self.effort = EFFORTS.iter().map(|(effort, _)| *effort).find(|effort| *effort == asked);
         if self.effort.is_none() {
             losses.hint_if(name, value);
         }

@@ -56,7 +56,7 @@ use std::{
     sync::Arc,
 };
 
-use http::{HeaderName, HeaderValue, header};
+use http::{HeaderName, header};
 use octelium_actors::router::{EffectiveConfig, Route, Routes, models::Models};
 use octelium_http::{Headers, Response};
 use octelium_llm::{Endpoint, Prompt, Recognized, price};
@@ -138,8 +138,8 @@ pub struct Call {
 }
 
 impl Call {
+    #[inline]
     fn new(protocol: octelium_llm::Protocol, route: Option<Recognized>) -> Self {
-        let (prompt, texts, meter, guards) = Default::default();
         Self {
             protocol,
             route,
@@ -147,9 +147,9 @@ impl Call {
             dialect: None,
             ollama: None,
             upload_token: None,
-            prompt,
+            prompt: OnceCell::new(),
             amended: OnceCell::new(),
-            texts,
+            texts: RefCell::default(),
             has_only_input: false,
             plugin_headers: RefCell::default(),
             rate_limits: Default::default(),
@@ -161,9 +161,9 @@ impl Call {
             own_account: OnceCell::new(),
             voice: RefCell::default(),
             started: Instant::now(),
-            meter,
+            meter: MeterCell::default(),
             report: RefCell::default(),
-            guards,
+            guards: guard::Record::default(),
             content: OnceCell::new(),
         }
     }
@@ -337,7 +337,11 @@ fn caller_key(request: &crate::exchange::Request) -> u64 {
 fn add_origin(call: &Call, headers: &mut Headers) {
     let (meter, report) = (call.meter.borrow(), call.report.borrow());
     if let Some(last) = meter.attempts.last() {
-        headers.append_with(&MODEL, |value| value.extend(last.candidate.label().bytes().filter(u8::is_ascii_graphic)));
+        headers.append_with(&MODEL, |value| {
+            for part in [&*last.candidate.target.config.name, "/", &last.candidate.model] {
+                value.extend(part.bytes().filter(u8::is_ascii_graphic));
+            }
+        });
     }
     if !report.dropped.is_empty() {
         headers.try_append(&DROPPED, report.dropped.join(", ").as_bytes());
@@ -356,17 +360,16 @@ pub(crate) fn respond(
         let (meter, report) = (call.meter.borrow(), call.report.borrow());
         add_origin(&call, headers);
         if !meter.attempts.is_empty() {
-            headers.append(&ATTEMPTS, &HeaderValue::from(meter.attempts.len()));
+            headers.append_own(&ATTEMPTS, itoa::Buffer::new().format(meter.attempts.len()));
         }
         if let Some((plugin, outcome)) = &report.cache {
             cache::add_header(plugin, *outcome, headers);
         }
         let cost = if matches!(report.cache, Some((_, cache::Outcome::Hit))) { Some(0) } else { meter.cost };
         if let Some(cost) = cost.filter(|_| !report.is_relayed) {
-            let cost = price::dollars(cost);
-            headers.append_own(&COST, &cost);
+            headers.append_with(&COST, |value| price::write_dollars(value, cost));
             if call.dialect.is_some() {
-                headers.append_own(&dialect::response::COST, &cost);
+                headers.append_with(&dialect::response::COST, |value| price::write_dollars(value, cost));
             }
         }
         if let Some(dialect) = &call.dialect {

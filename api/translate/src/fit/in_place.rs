@@ -193,8 +193,13 @@ impl<'a> Editor<'_, 'a> {
     fn sampling(&mut self, names: [&'static str; 6], asked: [Json<'a>; 6]) {
         self.fitter.request.sampling = asked;
         self.fitter.sampling(self.dialect);
-        for (at, fitted) in
-            self.fitter.request.sampling.into_iter().enumerate().filter(|(at, fitted)| *fitted != asked[*at])
+        for (at, fitted) in self
+            .fitter
+            .request
+            .sampling
+            .into_iter()
+            .enumerate()
+            .filter(|(at, fitted)| asked[*at].is_set() && *fitted != asked[*at])
         {
             self.changes.push((names[at], fitted.number().map_or(Remove, |number| Set(number.to_string()))));
         }

@@ -4,6 +4,7 @@ mod limit;
 mod wait;
 
 use std::{
+    future::ready,
     pin::pin,
     rc::Rc,
     sync::{
@@ -252,8 +253,8 @@ pub async fn decoded(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rej
     };
     let bytes = whole(exchange, limit).await?;
     let Some(coding) = coding else { return Ok(bytes) };
-    let _turn = share::turn(exchange.request.owner()).await;
-    let bytes = compression::decode(coding, bytes, limit, reserve(&exchange.request)).await?;
+    let _turn = Box::pin(share::turn(exchange.request.owner())).await;
+    let bytes = Box::pin(compression::decode(coding, bytes, limit, reserve(&exchange.request))).await?;
     exchange.request.body = Body::full(bytes.clone());
     exchange.outcome.effects.edits.remove_encoding();
     Ok(bytes)
@@ -348,7 +349,16 @@ pub fn reparse_map(request: &exchange::Request) -> Result<Option<Value>, String>
 
 /// All bytes of the request's body, which stays there to be sent.
 pub(crate) async fn whole(exchange: &mut Exchange, limit: usize) -> Result<Bytes, Rejection> {
-    let reservation = if exchange.request.protocol.waits_for_memory() && exchange.request.body.as_whole().is_none() {
+    if let Some(bytes) = exchange.request.body.as_whole() {
+        in_flight::or_revoked(exchange, pin!(ready(()))).await?;
+        if bytes.len() > limit {
+            return Err(BufferError::TooLarge(limit).into());
+        }
+        exchange.request.body = Body::full(bytes.clone());
+        return Ok(bytes);
+    }
+
+    let reservation = if exchange.request.protocol.waits_for_memory() {
         let (guard, watched, _) = exchange.guarded();
         let waiting = pin!(wait::for_prompt(watched.request, watched.caller.is_some(), limit));
         in_flight::until_revoked(guard, watched, waiting).await??

@@ -72,7 +72,10 @@ pub(crate) fn recognize(request: &mut Request, service: &LlmService) {
     let route = route.filter(|route| service.protocol.is_none_or(|only| only == route.protocol));
     let is_upload = route.as_ref().is_some_and(|route| route.endpoint == Endpoint::GeminiUpload);
     let upload_token = is_upload.then(|| files::UploadToken::take(request));
-    let call = Call { alias, dialect, upload_token, ..Call::new(protocol, route) };
+    let mut call = Call::new(protocol, route);
+    call.alias = alias;
+    call.dialect = dialect;
+    call.upload_token = upload_token;
     request.protocol = protocol::Protocol::Llm(Rc::new(call));
     // No SDK half-closes, and a provider goes on charging until the gateway closes.
     request.interims.end_at_half_close();
@@ -159,7 +162,8 @@ pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: 
         return Ok(());
     }
     super::own_account::take(request, verifier, routes);
-    if url::form_urlencoded::parse(request.query().unwrap_or_default().as_bytes()).any(|(name, _)| name == "key") {
+    let has_key = |query: &str| url::form_urlencoded::parse(query.as_bytes()).any(|(name, _)| name == "key");
+    if request.query().is_some_and(has_key) {
         let cause = "a key in the URL would appear in logs; send it in the header `x-goog-api-key`";
         return Err(Rejection::new(Code::PromptInvalid, cause));
     }
@@ -213,9 +217,9 @@ pub(crate) async fn read(
         arrival::assume_json(&mut exchange.request.headers);
     }
     let has_type = |request: &Request, wanted: &[u8]| {
-        let media_type =
-            request.headers.get_one("content-type").and_then(|value| value.split(|byte| *byte == b';').next());
-        media_type.is_some_and(|media_type| media_type.trim_ascii().eq_ignore_ascii_case(wanted))
+        let value = request.headers.get_one("content-type").unwrap_or_default();
+        let is_wanted = |media_type: &[u8]| media_type.trim_ascii().eq_ignore_ascii_case(wanted);
+        value == wanted || value.split(|byte| *byte == b';').next().is_some_and(is_wanted)
     };
     let is_form = route.endpoint.is_passed() && has_type(&exchange.request, b"multipart/form-data");
     // boto3 sends no type unless it is given one. A web page could do so without a preflight, but it sends an `Origin`.
@@ -229,7 +233,7 @@ pub(crate) async fn read(
         bytes = Box::pin(standard_body(alias, &mut exchange.request, bytes)).await?;
     }
     let mut prompt = match &call.dialect {
-        Some(dialect) => dialect.read(route, &mut exchange.request, &mut bytes, end_user.clone()).await?,
+        Some(dialect) => Box::pin(dialect.read(route, &mut exchange.request, &mut bytes, end_user.clone())).await?,
         None => prompt(route, &exchange.request, &bytes).await?,
     };
     if let Some(changes) = normalize::Changes::of(exchange, route, &prompt)
@@ -258,7 +262,8 @@ pub(crate) async fn read(
     if let Some(proxy) = proxy.filter(|_| route.endpoint.is_storage()) {
         Box::pin(files::storage::complete(proxy, exchange, route, &bytes, &mut prompt)).await?;
     }
-    let prompt = Rc::new(Prompt { end_user: end_user.or(arrival::end_user(&call, prompt.end_user)), ..prompt });
+    prompt.end_user = end_user.or(arrival::end_user(&call, prompt.end_user.take()));
+    let prompt = Rc::new(prompt);
     if (is_form || form::is_form(&bytes))
         && !form::is_announced(exchange.request.headers.get("content-type").unwrap_or_default(), &bytes)
     {
@@ -328,6 +333,9 @@ async fn standard_body(alias: &Alias, request: &mut Request, bytes: Bytes) -> Re
 }
 
 pub(super) async fn prompt(route: &Recognized, request: &Request, bytes: &Bytes) -> Result<Prompt, Rejection> {
+    if bytes.len() <= body::INLINE_BYTES_MAX {
+        return Prompt::read(route, bytes).map_err(invalid);
+    }
     let route = route.clone();
     body::offload(request.owner(), bytes, move |bytes| Prompt::read(&route, bytes)).await?.map_err(invalid)
 }

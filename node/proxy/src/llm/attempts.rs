@@ -55,11 +55,7 @@ use super::{
     shadow,
     stored::Sealing,
 };
-use crate::{
-    Proxy, RouteContext,
-    exchange::{self, Exchange},
-    inbound::body,
-};
+use crate::{Proxy, RouteContext, exchange::Exchange, inbound::body};
 
 /// Marks a count of tokens that is the gateway's own.
 const ESTIMATED: HeaderName = HeaderName::from_static("x-octelium-estimated");
@@ -95,8 +91,8 @@ struct OpenAttempt {
     refusal: Option<Box<Failed>>,
     /// The provider's route, if that isn't the caller's, and the translation of its response.
     translated: Option<Recognized>,
-    back: Option<Back>,
-    sealing: Option<Sealing>,
+    back: Option<Box<Back>>,
+    sealing: Option<Box<Sealing>>,
 }
 
 impl OpenAttempt {
@@ -146,17 +142,17 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
+    #[inline]
     pub fn new(cx: RouteContext<'_>, call: Rc<Call>, outer: &Exchange, plan: Plan, body: Bytes, reads: Reads) -> Self {
         let RouteContext { proxy, route, routes } = cx;
         let edits = &outer.outcome.effects.edits;
-        let mut request = exchange::Request {
-            timeline: outer.request.timeline.share(),
-            wants_upgrade: call.is_voice(),
-            ..outer.request.copy()
-        };
+        let mut exchange = Exchange::child(outer.request.copy(), outer.caller.clone());
+        let request = &mut exchange.request;
+        request.timeline = outer.request.timeline.share();
+        request.wants_upgrade = call.is_voice();
         edits.apply(&mut request.headers);
         clean_request(&mut request.headers, route);
-        let mut exchange = Exchange::child(request, outer.caller.clone());
+
         if plan.prompt.is_background {
             // Each reservation must stand for one response, and each response have one reservation.
             exchange.outcome.is_at_most_once = true;
@@ -192,28 +188,36 @@ impl Attempts {
     }
 
     /// Returns the first answer, or the last failure.
-    pub async fn run(mut self, deadline: Instant, mut shadows: Option<shadow::Budgets>) -> Result<Answer, Failed> {
+    pub fn run(
+        mut self,
+        deadline: Instant,
+        mut shadows: Option<shadow::Budgets>,
+    ) -> impl Future<Output = Result<Answer, Failed>> {
         let call = self.call.clone();
-        let recognized = call.route.as_ref().expect("only a route has attempts");
-        let admission = self.open_account(recognized, deadline)?;
-        self.plan.candidates.iter().filter(|one| one.is_cooling).for_each(|one| self.note_skipped(one, None));
-        loop {
-            self.reserve(admission).await.map_err(|failed| self.give_up(failed))?;
-            if let Some(shadows) = shadows.take() {
-                shadows.start(&self.proxy, &self.exchange, &self.route, &self.plan, admission, &call);
-            }
-            let Some(mut attempt) = self.prepare(recognized, deadline).await.map_err(|failed| self.give_up(failed))?
-            else {
-                return Ok(self.estimate());
-            };
-            match self.send(&mut attempt, recognized, deadline).await {
-                Ok(mut answer) => {
-                    attempt.commit(&call, &mut answer);
-                    return Ok(answer);
+        // The future of an `async fn` would hold `self` twice.
+        async move {
+            let recognized = call.route.as_ref().expect("only a route has attempts");
+            let admission = self.open_account(recognized, deadline)?;
+            self.plan.candidates.iter().filter(|one| one.is_cooling).for_each(|one| self.note_skipped(one, None));
+            loop {
+                self.reserve(admission).await.map_err(|failed| self.give_up(failed))?;
+                if let Some(shadows) = shadows.take() {
+                    shadows.start(&self.proxy, &self.exchange, &self.route, &self.plan, admission, &call);
                 }
-                Err(failed) => Box::pin(self.judge(attempt, failed, recognized, deadline))
-                    .await
-                    .map_err(|failed| self.give_up(failed))?,
+                let Some(mut attempt) =
+                    self.prepare(recognized, deadline).await.map_err(|failed| self.give_up(failed))?
+                else {
+                    return Ok(self.estimate());
+                };
+                match self.send(&mut attempt, recognized, deadline).await {
+                    Ok(mut answer) => {
+                        attempt.commit(&call, &mut answer);
+                        return Ok(answer);
+                    }
+                    Err(failed) => Box::pin(self.judge(attempt, failed, recognized, deadline))
+                        .await
+                        .map_err(|failed| self.give_up(failed))?,
+                }
             }
         }
     }
@@ -255,13 +259,18 @@ pub(super) fn clean_request(headers: &mut Headers, route: &Route) {
     if route.llm.as_ref().is_some_and(|service| service.has_dialect) {
         remove(headers, &[octelium_llm::dialect::HEADER_PREFIX]);
     }
-    headers.append(&header::ACCEPT_ENCODING, &HeaderValue::from_static("identity"));
+    headers.append_own(&header::ACCEPT_ENCODING, "identity");
 }
 
+/// Removes the headers whose names have one of these beginnings.
 pub(super) fn remove(headers: &mut Headers, beginnings: &[&str]) {
+    // One look at its first letter rules most names out.
+    let bit_of = |name: &[u8]| name.first().map_or(u64::MAX, |first| 1 << (first % 64));
+    let first_letters = beginnings.iter().fold(0, |all, start| all | bit_of(start.as_bytes()));
     // To some servers an underscore is a hyphen.
-    let is_same = |(own, other): (&u8, u8)| *own == other || *own == b'_' && other == b'-';
+    let is_same = |(own, other): (&u8, &u8)| own == other || *own == b'_' && *other == b'-';
     headers.retain(|name, _| {
-        !beginnings.iter().any(|start| name.len() >= start.len() && name.iter().zip(start.bytes()).all(is_same))
+        let begins_with = |start: &&str| name.len() >= start.len() && name.iter().zip(start.as_bytes()).all(is_same);
+        first_letters & bit_of(name) == 0 || !beginnings.iter().any(begins_with)
     });
 }

@@ -36,6 +36,9 @@ use crate::{
 /// After so many seconds a request that reservations have blocked may come again. They vary, so that such requests spread out.
 const RETRY_SECONDS: [u64; 4] = [2, 3, 4, 5];
 
+const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
+const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+
 /// A request's part in one budget.
 pub(crate) struct Held {
     pub limit: Arc<TokenLimit>,
@@ -146,29 +149,39 @@ impl Held {
         if self.is_hidden {
             return;
         }
-        let (budget, window) = (&self.limit.budget, self.period().map(whole_seconds));
-        let (name, unit) = (&budget.plugin, if self.limit.is_money() { "microdollars" } else { "tokens" });
-        let (slash, part) = (if self.limit.part.is_empty() { "" } else { "/" }, self.limit.part);
-        // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
-        let [limit, left] = [budget.limit, self.standing.0].map(|amount| amount.min(999_999_999_999_999));
-        let text = |value: &mut Vec<u8>, parts: &[&str]| parts.iter().for_each(|it| value.extend(it.as_bytes()));
-        let number = |value: &mut Vec<u8>, key, amount: u64| text(value, &[key, itoa::Buffer::new().format(amount)]);
-        headers.append_with(&HeaderName::from_static("ratelimit-policy"), |value| {
-            text(value, &["\"", name, slash, part, "\""]);
-            number(value, ";q=", limit);
-            text(value, &[";qu=\"", unit, "\""]);
+        let window = self.period().map(whole_seconds);
+        headers.append_with(&RATELIMIT_POLICY, |value| {
+            self.write_name(value);
+            write_parameter(value, b'q', self.limit.budget.limit);
+            value.extend_from_slice(if self.limit.is_money() { br#";qu="microdollars""# } else { br#";qu="tokens""# });
             if let Some(window) = window {
-                number(value, ";w=", window);
+                write_parameter(value, b'w', window);
             }
         });
-        headers.append_with(&HeaderName::from_static("ratelimit"), |value| {
-            text(value, &["\"", name, slash, part, "\""]);
-            number(value, ";r=", left);
+        headers.append_with(&RATELIMIT, |value| {
+            self.write_name(value);
+            write_parameter(value, b'r', self.standing.0);
             if window.is_some() {
-                number(value, ";t=", whole_seconds(self.standing.1));
+                write_parameter(value, b't', whole_seconds(self.standing.1));
             }
         });
     }
+
+    fn write_name(&self, value: &mut Vec<u8>) {
+        value.push(b'"');
+        value.extend_from_slice(self.limit.budget.plugin.as_bytes());
+        if !self.limit.part.is_empty() {
+            value.push(b'/');
+            value.extend_from_slice(self.limit.part.as_bytes());
+        }
+        value.push(b'"');
+    }
+}
+
+fn write_parameter(value: &mut Vec<u8>, key: u8, number: u64) {
+    value.extend_from_slice(&[b';', key, b'=']);
+    // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
+    value.extend_from_slice(itoa::Buffer::new().format(number.min(999_999_999_999_999)).as_bytes());
 }
 
 fn tokens(scope: Scope, input: u64, output: u64) -> u64 {

@@ -2,7 +2,12 @@
 
 mod estimate;
 
-use std::{iter, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    iter,
+    rc::Rc,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use octelium_actors::{
     budgets::Hold,
@@ -31,6 +36,8 @@ use crate::{Proxy, exchange::Exchange};
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 /// An update takes effect when the output has grown by a quarter, and by so many tokens.
 const UPDATE_TOKENS_MIN: u64 = 128;
+
+static NOTHING_READ: LazyLock<Reading> = LazyLock::new(Reading::default);
 
 /// How an attempt ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +95,8 @@ pub(super) struct Running {
     silence: Silence,
     /// The output at the last update, and whether the provider had reported usage by then.
     updated: (u64, bool),
+    /// Below this [progress](Meter::progress), only silence or a first report of usage can make an update due.
+    progress_due: u64,
 }
 
 /// What a request has reserved and used.
@@ -138,12 +147,13 @@ impl Meter {
         let prefixes =
             Prefixes::new(&account.prompt, body, (names.service, names.user, names.provider, &candidate.model));
         let (cached, silence) = (prefixes.cached(account.unix), Silence::new(now));
-        let (budgets, reading) = (&self.budgets, &Reading::default());
+        let budgets = &self.budgets;
+        let reading = &*NOTHING_READ;
         let estimator =
             Estimator { account, candidate, translated, budgets, reading, stream: None, cached, silence, now };
         let charge = estimator.charge_after_crash();
         let call = account.proxy.views.usage.begin(names, charge.sums(1), charge.owed(budgets));
-        Some(Running { call, prefixes, cached, silence, updated: (0, false) })
+        Some(Running { call, prefixes, cached, silence, updated: (0, false), progress_due: 0 })
     }
 
     pub(super) fn open(&mut self, attempt: Attempt, running: Option<Running>, translated: Option<Endpoint>) {
@@ -151,8 +161,16 @@ impl Meter {
         if attempt.is_sent && attempt.status.is_none() {
             attempt.candidate.target.health.attempted(&attempt.candidate.model);
         }
-        (self.is_open, self.stream, self.whole) = (true, None, Reading::default());
-        (self.running, self.translated) = (running, translated);
+        if !self.attempts.is_empty() {
+            self.stream = None;
+            self.whole = Reading::default();
+        }
+
+        self.is_open = true;
+        self.running = running;
+        self.translated = translated;
+        // Few calls have a second one.
+        self.attempts.reserve_exact(1);
         self.attempts.push(attempt);
     }
 
@@ -187,17 +205,35 @@ impl Meter {
         })
     }
 
+    /// A count that grows at least as fast as the estimate of the output, except during silence.
+    fn progress(&self) -> u64 {
+        let reading = self.reading();
+        let reported = reading.usage.as_ref().map_or(0, |usage| usage.output);
+        reported.saturating_add(reading.output_bytes + self.stream.as_ref().map_or(0, Stream::events))
+    }
+
     /// Follows the attempt that is under way: tops up the reservations that it has outgrown, and renews its journal entry.
     pub(super) fn update(&mut self, now: Instant) {
-        let (output_bytes, has_usage) = (self.reading().output_bytes, self.reading().usage.is_some());
+        let output_bytes = self.reading().output_bytes;
+        let has_usage = self.reading().usage.is_some();
+        let progress = self.progress();
         let Some(running) = &mut self.running else { return };
-        running.silence.observe(output_bytes, now);
+        let silent_seconds = running.silence.observe(output_bytes, now);
         let (before, had_usage) = running.updated;
-        let Some(estimator) = self.estimator(now) else { return };
-        let output = estimator.output_so_far();
-        if output < before + UPDATE_TOKENS_MIN.max(before / 4) && has_usage == had_usage {
+        if progress < running.progress_due && silent_seconds == 0 && has_usage == had_usage {
             return;
         }
+
+        let Some(estimator) = self.estimator(now) else { return };
+        let output = estimator.output_so_far();
+        let output_due = before + UPDATE_TOKENS_MIN.max(before / 4);
+        if output < output_due && has_usage == had_usage {
+            if let Some(running) = &mut self.running {
+                running.progress_due = progress.saturating_add(output_due - output);
+            }
+            return;
+        }
+
         let after_crash = estimator.charge_after_crash();
         if !self.budgets.is_empty() {
             let [used, doubled] = [output, 2 * output].map(|output| estimator.charge_for(output));
@@ -207,6 +243,7 @@ impl Meter {
         }
         if let Some(running) = &mut self.running {
             running.updated = (output, has_usage);
+            running.progress_due = 0;
             running.call.update(after_crash.sums(1), after_crash.owed(&self.budgets));
         }
     }

@@ -37,7 +37,7 @@ const REQUIRED_OUTPUT_MAX: u64 = 32_000;
 /// What LiteLLM assumes of Claude 4 and later, if no table has the model.
 const CLAUDE_OUTPUT_MAX: u64 = 64_000;
 
-/// Shorter messages are copied with the rest of their request.
+/// Shorter messages are copied back into their request, so that it is sent in one piece.
 const UNCOPIED_BYTES_MIN: usize = 16 << 10;
 /// Stands for the messages while the rest is edited. UTF-8 doesn't have this byte.
 const PLACEHOLDER: u8 = 0xff;
@@ -62,7 +62,7 @@ pub(super) struct Outgoing {
     /// The provider's route, where the request was translated.
     pub route: Option<Recognized>,
     /// Translates the response, unless the caller can read it as it is.
-    pub back: Option<Back>,
+    pub back: Option<Box<Back>>,
     /// Makes a standard response of Ollama's own, before that.
     pub ollama: Option<Box<translate::ollama::upstream::Reader>>,
     pub dropped: Vec<String>,
@@ -71,20 +71,23 @@ pub(super) struct Outgoing {
 impl Outgoing {
     /// Adds names of what was left out.
     pub fn note(&mut self, mut dropped: Vec<String>) {
-        dropped.retain(|name| !self.dropped.contains(name));
-        self.dropped.append(&mut dropped);
+        if !dropped.is_empty() {
+            dropped.retain(|name| !self.dropped.contains(name));
+            self.dropped.append(&mut dropped);
+        }
     }
 }
 
-/// Whether a request to this target can be sent in parts, with its messages as they are.
-fn takes_parts(candidate: &Candidate, endpoint: Endpoint) -> bool {
-    let target = &candidate.target;
-    let config = target.api_for(&candidate.model).config.as_ref().unwrap_or(&target.config);
-    // Signatures and mirrors need the body in one piece.
-    let needs_whole = matches!(config.auth.as_deref(), Some(UpstreamAuth::SigV4 { .. })) || !config.mirrors.is_empty();
-    let has_own_format =
-        endpoint.is_passed() || endpoint == Endpoint::InvokeModel || upstream::route(target, endpoint).is_some();
-    !needs_whole && !has_own_format && !target.overrides.changes_messages()
+/// Whether a request to this target can be edited without its messages.
+fn keeps_messages(target: &Target, endpoint: Endpoint) -> bool {
+    !endpoint.is_passed() && endpoint != Endpoint::InvokeModel && !target.overrides.changes_messages()
+}
+
+/// Whether it can then be sent in parts. Signatures, mirrors and conversions need the body in one piece.
+fn takes_parts(Candidate { target, model, .. }: &Candidate, endpoint: Endpoint) -> bool {
+    let config = target.api_for(model).config.as_ref().unwrap_or(&target.config);
+    let is_signed = matches!(config.auth.as_deref(), Some(UpstreamAuth::SigV4 { .. }));
+    !is_signed && config.mirrors.is_empty() && upstream::route(target, endpoint).is_none()
 }
 
 /// Whether a request is fitted to a model of its own protocol. A caller that names the model itself gets the provider's error.
@@ -152,10 +155,14 @@ fn lower_maximum(request: &exchange::Request, candidate: &Candidate) -> Option<u
     most.filter(|most| candidate.output_max > Some(*most) && !request.headers.get_all("anthropic-beta").any(raises_it))
 }
 
+fn placeholder_in(body: &[u8]) -> usize {
+    memchr::memchr(PLACEHOLDER, body).expect("no edit removes the messages")
+}
+
 /// An [`Outgoing`] body with its messages.
 pub(super) fn joined(body: Bytes, messages: Option<Bytes>) -> Body {
     let Some(messages) = messages else { return Body::full(body) };
-    let at = memchr::memchr(PLACEHOLDER, &body).expect("no edit removes the messages");
+    let at = placeholder_in(&body);
     Body::joined([body.slice(..at), messages, body.slice(at + 1..)])
 }
 
@@ -272,8 +279,10 @@ impl Incoming {
         };
         let overrides = &candidate.target.overrides;
         let stays = sent.as_ptr() == self.body.as_ptr() && cleaned.is_none();
-        let mut messages = messages
-            .filter(|at| at.len() >= UNCOPIED_BYTES_MIN && stays && takes_parts(candidate, recognized.endpoint));
+        let messages =
+            messages.filter(|at| !at.is_empty() && stays && keeps_messages(&candidate.target, recognized.endpoint));
+        let mut uncopied =
+            messages.clone().filter(|at| at.len() >= UNCOPIED_BYTES_MIN && takes_parts(candidate, recognized.endpoint));
         debug_assert!(messages.iter().all(|at| octelium_llm::json::value_end(&sent, at.start) == Some(at.end)));
         // Under another name, the maximum would escape the operator's `omit`.
         let fitting =
@@ -290,22 +299,26 @@ impl Incoming {
                 copy = Some(fitted.body);
                 adapted = fitted.dropped;
             }
-            overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(original)).or(copy)
+            let copy = overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(original)).or(copy)?;
+
+            let Some(messages) = messages.clone().filter(|_| uncopied.is_none()) else { return Some(copy) };
+            let at = placeholder_in(&copy);
+            Some([&copy[..at], &sent[messages], &copy[at + 1..]].concat())
         };
         let body = match edit(cleaned).map(|copy| (copy.len(), buffer::counted(copy.into(), self.reserver.reserve()))) {
             None => {
-                messages = None;
+                uncopied = None;
                 sent.clone()
             }
             Some((_, Ok(copy))) => copy,
             // The copy is made again, so that a call holds no uncounted memory while it waits.
             Some((length, Err(_))) => {
-                let reservation = self.reserver.wait_for(length).await?;
+                let reservation = Box::pin(self.reserver.wait_for(length)).await?;
                 let copy = edit(translate::without_signatures(recognized, &sent));
                 buffer::counted(copy.expect("the same edits made a copy before").into(), reservation)?
             }
         };
-        let messages = messages.map(|at| sent.slice(at));
+        let messages = uncopied.map(|at| sent.slice(at));
         let mut outgoing = Outgoing { edits, body, messages, dropped, ..Outgoing::default() };
         outgoing.note(adapted);
         outgoing.note(of_messages);
@@ -461,7 +474,7 @@ impl Incoming {
             further,
             messages: None,
             route: Some(translated.route),
-            back: translated.back,
+            back: translated.back.map(Box::new),
             ollama: None,
             dropped: translated.dropped,
         }))

@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use octelium_llm::{Framing, Reading};
 
-#[allow(clippy::large_enum_variant, reason = "the usual one needs no allocation")]
 pub(crate) enum Stream {
-    Passed(octelium_llm::Stream),
+    Passed(Box<octelium_llm::Stream>),
     Translated(Box<octelium_translate::Stream>),
 }
 

@@ -45,7 +45,11 @@ impl Attempts {
             return Ok(None);
         }
         let target = candidate.target.clone();
-        let sealing = self.sealing(&target, translated.as_ref().unwrap_or(recognized), back.is_some()).await?;
+        let of_provider = translated.as_ref().unwrap_or(recognized);
+        let sealing = match Sealing::is_needed(of_provider, &self.plan.prompt, back.is_some()) {
+            true => Box::pin(self.sealing(&target, of_provider)).await?,
+            false => None,
+        };
         self.left = (self.left - 1).min(self.plan.candidates.len());
         self.switch_to(&candidate)?;
         self.exchange.request.body = joined(body, messages);
@@ -168,10 +172,11 @@ impl Attempts {
                     Ok(opened) => opened,
                     Err(refused) => return Ok(Err(refused)),
                 };
-            opened = Some(Incoming { target: incoming.target.clone(), body, reserver: incoming.reserver.clone() });
+            opened =
+                Some(Box::new(Incoming { target: incoming.target.clone(), body, reserver: incoming.reserver.clone() }));
         }
         let messages = opened.is_none().then(|| plan.prompt.sections[2].clone());
-        let incoming = opened.as_ref().unwrap_or(incoming);
+        let incoming = opened.as_deref().unwrap_or(incoming);
         // The gateway has written this chat, so its caller can't suit it to a provider.
         let is_converted = self.call.ollama.is_some()
             && recognized.endpoint == Endpoint::ChatCompletions
@@ -208,19 +213,12 @@ impl Attempts {
     }
 
     /// How a target's response is sealed. `recognized` is the provider's route.
-    async fn sealing(
-        &self,
-        target: &Target,
-        recognized: &Recognized,
-        is_translated: bool,
-    ) -> Result<Option<Sealing>, Rejection> {
+    async fn sealing(&self, target: &Target, recognized: &Recognized) -> Result<Option<Box<Sealing>>, Rejection> {
         let Plan { prompt, accounts, .. } = &self.plan;
-        if !Sealing::is_needed(recognized, prompt, is_translated) {
-            return Ok(None);
-        }
         let (home, is_stored) = (stored::home(&target.config.name), prompt.is_stored || recognized.is_of_responses());
         let owner = Owner::of(&self.proxy, &self.exchange, &self.route).await?;
         let references = accounts.as_ref().map(|accounts| &accounts.references);
-        Ok(owner.map(|owner| Sealing::new(owner, home, is_stored, references).in_layout(Layout::of(recognized))))
+        let layout = Layout::of(recognized);
+        Ok(owner.map(|owner| Box::new(Sealing::new(owner, home, is_stored, references).in_layout(layout))))
     }
 }

@@ -11,10 +11,10 @@ use octelium_translate::Back;
 
 use super::events::Events;
 use crate::{
+    exchange::Request,
     inbound::body,
     llm::{Call, diagnosis::RawError, failed::Failed, stream::Stream},
     respond::{Code, Rejection},
-    share::Owner,
 };
 
 /// A stream that has sent so much without content goes to the caller anyway.
@@ -36,15 +36,15 @@ pub(in crate::llm) struct Receiver<'a> {
     /// The provider's.
     pub route: &'a Recognized,
     pub prompt: &'a Prompt,
-    pub back: Option<Back>,
+    pub back: &'a mut Option<Box<Back>>,
     pub reserver: &'a body::Reserver,
-    pub owner: Owner,
+    pub request: &'a Request,
 }
 
 impl Receiver<'_> {
-    /// Gives the response its body, or returns what was held back of it and the rest.
-    pub async fn read(self, response: &mut Response, mut events: Events) -> Result<Option<(Bytes, Events)>, Failed> {
-        let Self { call, route, prompt, back, reserver, owner } = self;
+    /// Gives the response its body, or returns what was held back of it. `events` has the rest then.
+    pub async fn read(self, response: &mut Response, events: &mut Events) -> Result<Option<Bytes>, Failed> {
+        let Self { call, route, prompt, back, reserver, request } = self;
         if response
             .headers
             .get(header::CONTENT_ENCODING)
@@ -54,20 +54,20 @@ impl Receiver<'_> {
             return Err(Rejection::new(Code::UpstreamMalformed, cause).into());
         }
         if let Some(framing) = framing(route, &response.headers) {
-            call.meter.0.borrow_mut().stream = Some(match back {
+            call.meter.0.borrow_mut().stream = Some(match back.take() {
                 Some(back) => {
                     let stream = back.stream(framing);
                     let is_sse = stream.framing() == Framing::Sse;
                     set_type(&mut response.headers, if is_sse { "text/event-stream" } else { "application/json" });
                     Stream::Translated(Box::new(stream))
                 }
-                None => Stream::Passed(octelium_llm::Stream::new(route, prompt, framing)),
+                None => Stream::Passed(Box::new(octelium_llm::Stream::new(route, prompt, framing))),
             });
-            return Ok(Some((first_content(call, prompt, &mut events).await?, events)));
+            return Ok(Some(first_content(call, prompt, events).await?));
         }
         // Speech is played while it arrives, and a transcript may be plain text.
         if route.endpoint == Endpoint::Audio && !has_type(&response.headers, b"application/json") {
-            return Ok(Some((Bytes::new(), events)));
+            return Ok(Some(Bytes::new()));
         }
         // An interaction has its usage before its images, so the end wouldn't show it.
         let needs_all = back.is_some() || route.endpoint == Endpoint::Interactions;
@@ -77,13 +77,14 @@ impl Receiver<'_> {
             Err(BufferError::Broken(error)) => {
                 return Err(Rejection::new(error.code_in_response(), error.to_string()).into());
             }
-            Err(_) if back.is_none() => return Ok(Some((Bytes::new(), events))),
+            Err(_) if back.is_none() => return Ok(Some(Bytes::new())),
             Err(error) => return Err(no_room(error).into()),
         };
         read_whole(call, route.endpoint, &response.headers, &bytes)?;
-        if let Some(back) = back {
-            let reading = call.meter.borrow().whole.clone();
-            let translated = body::offload(owner, &bytes, move |bytes| back.whole(bytes, &reading)).await?;
+        if let Some(back) = back.take() {
+            let reading = Box::new(call.meter.borrow().whole.clone());
+            let translated =
+                Box::pin(body::offload(request.owner(), &bytes, move |bytes| back.whole(bytes, &reading))).await?;
             let translated = translated.map_err(|failure| within_success(call, failure))?;
             bytes = buffer::counted(translated.into(), reserver.reserve()).map_err(no_room)?;
             set_type(&mut response.headers, "application/json");
@@ -151,18 +152,24 @@ async fn first_content(call: &Call, prompt: &Prompt, events: &mut Events) -> Res
 }
 
 pub(super) fn reading_of(endpoint: Endpoint, headers: &Headers, body: &[u8]) -> Reading {
-    let mut reading = Reading::of_whole(endpoint, body);
+    let mut reading = Reading::default();
+    read_into(&mut reading, endpoint, headers, body);
+    reading
+}
+
+/// `reading` must be empty.
+fn read_into(reading: &mut Reading, endpoint: Endpoint, headers: &Headers, body: &[u8]) {
+    reading.is_complete = true;
+    reading.add(endpoint, &[], Json::new(body));
     reading.output_bytes = body.len() as u64;
     if endpoint == Endpoint::InvokeModel {
         reading.set_counts(BEDROCK_COUNTS.map(|name| Json::new(headers.get(name).unwrap_or_default())));
     }
-    reading
 }
 
 fn read_whole(call: &Call, endpoint: Endpoint, headers: &Headers, body: &[u8]) -> Result<(), Failed> {
-    let reading = reading_of(endpoint, headers, body);
-    let failure = reading.failure.clone();
-    call.meter.0.borrow_mut().whole = reading;
+    read_into(&mut call.meter.0.borrow_mut().whole, endpoint, headers, body);
+    let failure = call.meter.borrow().whole.failure.clone();
     if endpoint != Endpoint::InvokeModel && !endpoint.is_passed() && !Json::new(body).is_object() {
         let cause = "the response is no JSON object; check the provider's URL";
         return Err(Rejection::new(Code::UpstreamMalformed, cause).into());

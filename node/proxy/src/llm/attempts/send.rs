@@ -51,7 +51,7 @@ impl Attempts {
             .map_or(deadline, |timeout| deadline.min(*began + timeout));
         let outcome = {
             let call = self.call.clone();
-            let fetching = pin!(self.fetch(translated.as_ref().unwrap_or(recognized), back.take(), sealing.take()));
+            let fetching = pin!(self.fetch(translated.as_ref().unwrap_or(recognized), back, sealing));
             metered(&call, pin!(queue::while_held(slot, fetching)), *began, limit).await
         };
         let failed = match outcome {
@@ -87,8 +87,8 @@ impl Attempts {
     async fn fetch(
         &mut self,
         recognized: &Recognized,
-        mut back: Option<Back>,
-        sealing: Option<Sealing>,
+        back: &mut Option<Box<Back>>,
+        sealing: &mut Option<Box<Sealing>>,
     ) -> Result<Answer, Failed> {
         let keeps_headers = !self.further.is_empty() || self.left > 0 || self.may_retry() || self.reads.headers;
         let Self { call, proxy, route, routes, exchange, .. } = self;
@@ -103,7 +103,7 @@ impl Attempts {
             call.use_own_account(prepared.headers())?;
         }
         let offer = call.is_voice().then(|| Box::new(Offer::add(prepared.headers())));
-        let mut response = proxy.forwarder.deliver(exchange, route, routes, prepared).await?;
+        let mut response = pin!(proxy.forwarder.deliver(exchange, route, routes, prepared)).await?;
         call.report.borrow_mut().evidence.request_id = exchange.outcome.upstream_id.take();
         if let Some(attempt) = call.meter.0.borrow_mut().attempts.last_mut() {
             attempt.status = Some(response.status.as_u16());
@@ -112,10 +112,11 @@ impl Attempts {
         let socket = offer.map(|offer| offer.check(&mut response).map(Box::new)).transpose()?;
         remove(&mut response.headers, if config.is_from_caller { &["set-cookie"] } else { &REMOVED_FROM_RESPONSE });
         header_rules::response(exchange, &mut response);
-        if let Some(sealing) = sealing {
+        if let Some(sealing) = sealing.take() {
             sealing.apply(&mut response, &self.incoming.reserver);
         }
         if !response.status.is_success() && socket.is_none() {
+            let back = back.take().map(|back| *back);
             return Err(Box::pin(Failed::of_response(response, call, back, Some(&self.incoming.reserver))).await);
         }
         if let Some(reader) = self.ollama.take() {
@@ -125,11 +126,11 @@ impl Attempts {
         if let Some(back) = back.take_if(|back| back.is_media() || !self.further.is_empty()) {
             let _counted = (exchange.outcome.endpoint.take(), exchange.outcome.load.take());
             let upstream_session = exchange.request.upstream_session.take();
-            Box::pin(self.gather(&mut response, recognized.endpoint, back)).await?;
+            Box::pin(self.gather(&mut response, recognized.endpoint, *back)).await?;
             return Ok(Answer { response, rest: None, upstream_session, socket: None });
         }
         let reserver = &self.incoming.reserver;
-        let events = Events {
+        let mut events = Events {
             body: std::mem::take(&mut response.body),
             event_bytes_max: route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize),
             reservation: reserver.reserve(),
@@ -142,10 +143,12 @@ impl Attempts {
             let upstream_session = exchange.request.upstream_session.take();
             return Ok(Answer { response, rest: Some((Bytes::new(), events)), upstream_session, socket });
         }
-        let (prompt, owner) = (&*self.plan.prompt, exchange.request.owner());
-        let back = back.map(|back| back.with_key(conversations::key(call)));
-        let receiver = Receiver { call, route: recognized, prompt, back, reserver, owner };
-        let rest = receiver.read(&mut response, events).await?;
+        if let Some(unkeyed) = back.take() {
+            *back = Some(Box::new(unkeyed.with_key(conversations::key(call))));
+        }
+        let receiver =
+            Receiver { call, route: recognized, prompt: &self.plan.prompt, back, reserver, request: &exchange.request };
+        let rest = receiver.read(&mut response, &mut events).await?.map(|held| (held, events));
         Ok(Answer { response, rest, upstream_session: exchange.request.upstream_session.take(), socket: None })
     }
 }

@@ -45,12 +45,13 @@ impl Silence {
         Self { since, output_bytes: 0, earlier_seconds: 0 }
     }
 
-    /// Ends the pause if the output has grown.
-    pub fn observe(&mut self, output_bytes: u64, now: Instant) {
+    /// Returns the whole seconds of the pause, and ends it if the output has grown.
+    pub fn observe(&mut self, output_bytes: u64, now: Instant) -> u64 {
+        let seconds = (now - self.since).as_secs();
         if output_bytes > self.output_bytes {
-            *self =
-                Self { since: now, output_bytes, earlier_seconds: self.earlier_seconds + (now - self.since).as_secs() };
+            *self = Self { since: now, output_bytes, earlier_seconds: self.earlier_seconds + seconds };
         }
+        seconds
     }
 }
 
