@@ -131,7 +131,8 @@ fn through_inner_form(
         P::Bedrock => E::Converse,
     };
     fit::fit(&mut request, endpoint, target, &mut notes, losses);
-    let mut written = Vec::with_capacity(body.raw().len() + 512);
+    // A history of tool calls grows a little, and a full buffer would be copied into one of twice the size.
+    let mut written = Vec::with_capacity(body.raw().len() + body.raw().len() / 16 + 512);
     let out = &mut written;
     match (protocol, endpoint) {
         (P::OpenAi, E::Responses) => {

@@ -45,7 +45,7 @@ pub(super) async fn around(
 ) -> Result<Response, Rejection> {
     let ModelContext { call, recognized, .. } = cx;
     if let Some(Selected { guard, .. }) = guards.all.iter().find(|one| one.guard.on_response) {
-        check_readable(&guards, guard, recognized.clone(), &sent).await?;
+        check_readable(&guards, guard, recognized.clone(), &options(&sent, &prompt)).await?;
     }
     let body = in_flight::or_revoked(exchange, pin!(guards.whole(Leg::Request, sent.clone(), request_shape))).await??;
     if body.as_ptr() != sent.as_ptr() {
@@ -63,7 +63,8 @@ pub(super) async fn around(
         in_flight::or_revoked(exchange, pin!(try_join_all(std::mem::take(&mut parallel)))).await??;
     }
     // It is kept once all have allowed it, but a large one isn't held that long: it wouldn't be kept anyway.
-    let kept = body.slice(..body.len().min(capture::BODY_BYTES_MAX + 1)).to_vec();
+    let kept_bytes_max = if exchange.outcome.capture.is_some() { capture::BODY_BYTES_MAX + 1 } else { 0 };
+    let kept = body[..body.len().min(kept_bytes_max)].to_vec();
     let is_settled = parallel.is_empty();
     if is_settled {
         capture::guarded_request(exchange, &kept);
@@ -94,6 +95,17 @@ pub(super) async fn around(
         capture::guarded_request(exchange, &kept);
     }
     in_flight::or_revoked(exchange, pin!(Box::pin(guarded(guards.clone(), recognized, response)))).await?
+}
+
+/// A request without its messages, if the rest is then small enough to be read without another thread.
+fn options(body: &Bytes, prompt: &Prompt) -> Bytes {
+    let messages = &prompt.sections[2];
+    match body.get(..messages.start).zip(body.get(messages.end..)) {
+        Some((before, after)) if !messages.is_empty() && before.len() + after.len() < body::INLINE_BYTES_MAX => {
+            [before, b"[]", after].concat().into()
+        }
+        _ => body.clone(),
+    }
 }
 
 /// Refuses a request whose response `guard` would have to block, before it costs anything.
