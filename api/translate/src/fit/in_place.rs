@@ -191,6 +191,10 @@ impl<'a> Editor<'_, 'a> {
     }
 
     fn sampling(&mut self, names: [&'static str; 6], asked: [Json<'a>; 6]) {
+        if !asked.into_iter().any(Json::is_set) && !self.fitter.request.stops.is_set() {
+            return;
+        }
+
         self.fitter.request.sampling = asked;
         self.fitter.sampling(self.dialect);
         for (at, fitted) in self

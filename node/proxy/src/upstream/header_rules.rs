@@ -147,13 +147,14 @@ pub fn sticky_key(expression: &Expression, context: &Context<'_>) -> Option<u64>
 /// Those of [`evaluate`].
 pub fn switch_config(exchange: &mut Exchange, route: &Route, config: &Arc<EffectiveConfig>) -> Result<(), Rejection> {
     let request = &exchange.request;
-    // A body that can't be read again is missing, for which expressions fail.
-    let reparsed = config.reads().body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
-    let evaluated = {
+    let mut evaluated = EvaluatedHeaders::default();
+    if config.has_evals() || config.sticky_to().is_some() {
+        // A body that can't be read again is missing, for which expressions fail.
+        let reparsed = config.reads().body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
         let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
         let (session, now) = (exchange.session().map(AsRef::as_ref), Now::at(request.started));
-        evaluate(config, &octelium_actors::context_of(route, session, Some(&context), now.unix_nanos))?
-    };
+        evaluated = evaluate(config, &octelium_actors::context_of(route, session, Some(&context), now.unix_nanos))?;
+    }
     (exchange.outcome.config, exchange.outcome.headers) = (Some(config.clone()), evaluated);
     Ok(())
 }
