@@ -145,7 +145,9 @@ impl Pool {
             let turn = if let Found::Nothing(turn) = found { turn } else { None };
             if let Found::Kept(upstream) = found {
                 let (replay, begun) = (body.replay(), clock::now());
-                match self.attempt(upstream, true, &request, body, connect.timeouts()).await {
+                // Pinned where it is made, the future isn't copied.
+                let attempt = pin!(self.attempt(upstream, true, &request, body, connect.timeouts()));
+                match attempt.await {
                     Ok(response) => return Ok(response),
                     Err(failed) => match replay {
                         Some(again)

@@ -45,10 +45,35 @@ use super::{
 };
 
 impl Handler for Connection {
-    async fn handle(&self, request: Request) -> Response {
+    // The future of an `async fn` would hold the request twice, and copy it.
+    #[inline]
+    fn handle(&self, request: Request) -> impl Future<Output = Response> {
         let now = Now::read();
         // From here on there is a record, even if the caller goes away while we wait.
-        let mut pending = ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &now));
+        let pending = ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &now));
+        self.answer(pending, now)
+    }
+
+    fn given_up(&self, request: Request) {
+        // Its record is written as it is dropped.
+        drop(ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &Now::read())));
+    }
+
+    fn refused(&self, malformed: &MalformedRequest, _head: &[u8]) {
+        self.proxy.access_log.refused(self.proxy.next_id(), &self.peer, malformed);
+    }
+
+    fn stream_limit_reached(&self) {
+        self.proxy.access_log.stream_limit_reached(&self.peer);
+    }
+
+    fn sending(&self, is_so: bool) {
+        self.permit.set_sending(is_so);
+    }
+}
+
+impl Connection {
+    async fn answer(&self, mut pending: ResponseGuard, now: Now) -> Response {
         let routes = self.proxy.routes();
         if self.peer.local_port.is_some() && routed::is_health_check(&pending.exchange().request, &routes) {
             pending.exchange().outcome.is_unrecorded = true;
@@ -79,23 +104,6 @@ impl Handler for Connection {
         // Last, so that whatever answered or refused, the caller gets it in its protocol. The record is written when the
         // guard is dropped, at the end of the body.
         protocol::respond(pending, response, deadline)
-    }
-
-    fn given_up(&self, request: Request) {
-        // Its record is written as it is dropped.
-        drop(ResponseGuard::new(&self.proxy.access_log, || self.exchange(request, &Now::read())));
-    }
-
-    fn refused(&self, malformed: &MalformedRequest, _head: &[u8]) {
-        self.proxy.access_log.refused(self.proxy.next_id(), &self.peer, malformed);
-    }
-
-    fn stream_limit_reached(&self) {
-        self.proxy.access_log.stream_limit_reached(&self.peer);
-    }
-
-    fn sending(&self, is_so: bool) {
-        self.permit.set_sending(is_so);
     }
 }
 
@@ -578,7 +586,7 @@ pub(crate) async fn serve(
     // A copy that a cache sends has no record.
     let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
     if !(selected.is_empty() && shadows.is_empty())
-        && let Some(response) = Box::pin(plugins::on_request(cx, exchange, (all, shadows), selected)).await?
+        && let Some(response) = pin!(plugins::on_request(cx, exchange, (all, shadows), selected)).await?
     {
         return Ok(response);
     }

@@ -167,7 +167,7 @@ pub async fn on_response(proxy: &Proxy, exchange: &mut Exchange, response: &mut 
         header_rules::response(exchange, response);
     }
     if !exchange.outcome.effects.steps.is_empty() {
-        Box::pin(pass_all(exchange, response, deadline)).await;
+        pin!(pass_all(exchange, response, deadline)).await;
     }
     if has_cache {
         cache::finish(proxy, exchange, response);

@@ -16,7 +16,7 @@ mod rules;
 pub(crate) mod service;
 mod upstream;
 
-use std::{rc::Rc, sync::Arc};
+use std::{pin::pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -311,7 +311,8 @@ pub(crate) async fn send(
         return Box::pin(sending).await;
     }
     let prepared = proxy.forwarder.prepare(exchange, route, config, routes, keeps_headers).await?;
-    proxy.forwarder.deliver(exchange, route, routes, prepared).await
+    // Pinned where it is made, the future isn't copied.
+    pin!(proxy.forwarder.deliver(exchange, route, routes, prepared)).await
 }
 
 /// Makes a response that the configuration or a plugin has written one of the protocol.

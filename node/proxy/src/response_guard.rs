@@ -60,14 +60,16 @@ impl ResponseGuard {
     #[inline]
     pub fn new(log: &AccessLog, make: impl FnOnce() -> Exchange) -> Self {
         let memory = Box::new_uninit();
+        // A call after `make` might unwind, for which the exchange would be built on the stack.
         let log = log.clone();
+        let stopwatch = Stopwatch::start();
         Self(Box::write(
             memory,
             Guarded {
                 log,
                 exchange: make(),
                 summary: ResponseSummary::default(),
-                stopwatch: Stopwatch::start(),
+                stopwatch,
                 body: Body::empty(),
                 deadline: None,
                 timer: None,

@@ -99,6 +99,8 @@ impl Exchange {
         (trace, timeline): (Trace, Timeline),
         epoch: u64,
     ) -> Self {
+        let error_format = respond::ErrorFormat::of(&request.headers);
+        let target = request.target.into();
         Self {
             request: exchange::Request {
                 id,
@@ -110,10 +112,10 @@ impl Exchange {
                 host: request.host,
                 method: request.method,
                 decoded_path: None,
-                target: request.target.into(),
+                target,
                 has_readings: false,
                 version: request.version,
-                error_format: respond::ErrorFormat::of(&request.headers),
+                error_format,
                 headers: request.headers,
                 has_headers: true,
                 declared_bytes,
