@@ -19,6 +19,7 @@ use octelium_consensus::SealingKey;
 use octelium_http::{
     Headers,
     occupancy::{Occupancy, WhenFull},
+    printable_length,
 };
 use octelium_policy::BoundedMap;
 use octelium_tokens::{
@@ -311,7 +312,8 @@ pub fn identify(
                 }
                 None => {
                     let header = request.headers.get("authorization");
-                    is_in_authorization = header.is_some_and(|value| value.ends_with(text.as_bytes()));
+                    is_in_authorization =
+                        header.and_then(|value| value.strip_prefix(b"Bearer ")) == Some(text.as_bytes());
                     of_token(&text, routes, sessions, verifier, now_unix, &mut exchange.outcome)
                 }
             },
@@ -491,7 +493,7 @@ pub(crate) fn check(
 /// What the first source that is present has. If that is invalid, the next source isn't tried.
 #[inline]
 fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, String> {
-    let text = |value| std::str::from_utf8(value).ok().filter(|text| text.is_ascii());
+    let text = |value| std::str::from_utf8(value).ok().filter(|text| is_ascii(text));
     let token = |text| Ok(Shown::Token(Cow::Borrowed(text)));
     let name = sources.key_header.filter(|_| !headers.contains_key(HEADER)).map_or(HEADER, http::HeaderName::as_str);
     let mut ours = headers.get_all(name);
@@ -535,6 +537,12 @@ fn shown<'h>(headers: &'h Headers, sources: Sources<'_>) -> Result<Shown<'h>, St
         _ => None,
     };
     found.map(Shown::Token).ok_or_else(|| "the Authorization header has no bearer token".to_owned())
+}
+
+/// For the length of a token, the first test is several times as fast.
+#[inline]
+fn is_ascii(text: &str) -> bool {
+    printable_length(text.as_bytes()) == text.len() || text.is_ascii()
 }
 
 /// The clients of Gitea, GitHub and Django REST framework write `token` for `Bearer`.
