@@ -73,7 +73,10 @@ impl Condition {
     }
 
     fn some_reading_is(&self, wanted: bool, ctx: &Context<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
-        for reading in std::iter::once(*ctx).chain(ctx.other_readings()) {
+        if self.evaluate(ctx, None, budget)? == wanted {
+            return Ok(true);
+        }
+        for reading in ctx.other_readings() {
             if self.evaluate(&reading, None, budget)? == wanted {
                 return Ok(true);
             }

@@ -214,7 +214,8 @@ impl<'a> Context<'a> {
     /// This context with the request's simplest reading. A caller can't change it by spelling the same path in another way.
     #[must_use]
     pub fn simplest(self) -> Self {
-        self.other_readings().last().unwrap_or(self)
+        let last = (0..).map_while(|number| self.request?.other_reading(number)).last();
+        Self { request: last.or(self.request), ..self }
     }
 }
 

@@ -96,6 +96,10 @@ pub struct Map(Box<[(Arc<str>, Value)]>);
 impl Map {
     /// The value of a key.
     pub fn get(&self, key: &str) -> Option<&Value> {
+        // Most keys differ in length, which is cheaper to see than their order.
+        if self.0.len() <= 16 {
+            return self.0.iter().find(|(name, _)| **name == *key).map(|(_, value)| value);
+        }
         let index = self.0.binary_search_by(|(name, _)| (**name).cmp(key)).ok()?;
         Some(&self.0[index].1)
     }
