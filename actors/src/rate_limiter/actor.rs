@@ -181,7 +181,9 @@ impl Actor for RateLimiterActor {
                 // The task that saves the parts ends only by a panic.
                 state.tasks.try_join_next().transpose()?;
                 state.look();
-                myself.send_after(tick::aligned(LOOK_EVERY), || Msg::Look);
+                // The detector counts looks, so a shorter pause would shorten its wait.
+                let pause = if state.outage.is_suspected() { LOOK_EVERY } else { tick::aligned(LOOK_EVERY) };
+                myself.send_after(pause, || Msg::Look);
             }
             // The request may have timed out here meanwhile. Its leases are in the state all the same.
             Msg::Answered { applied: true, .. } => {

@@ -29,6 +29,10 @@ impl Detector {
         }
     }
 
+    pub(super) fn is_suspected(&self) -> bool {
+        self.looks > 0
+    }
+
     pub(super) fn is_cut_off(&self) -> bool {
         self.looks >= LOOKS_MIN
     }
