@@ -103,6 +103,11 @@ impl Moment {
         amounts.holders_in(key, &State::clone(&self.state)).key(key)
     }
 
+    /// The log keeps such an account, since the Budget may be applied again.
+    pub fn is_of_deleted_budget(&self, account: &Name) -> bool {
+        budget::name_of(&account.shared_as).is_some() && self.budget_of(account).is_none()
+    }
+
     /// Whether an account of a Budget is that of a deleted User, key or team. It would pass for a namesake's.
     pub fn has_former_holder(&self, account: &Name) -> bool {
         let amounts = self.budget_of(account).and_then(|budget| budget.amounts().clone());

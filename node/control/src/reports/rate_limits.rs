@@ -195,7 +195,9 @@ fn fullest_first(moment: &Moment, selector: &Selector) -> Vec<CounterDigest> {
         let usage = counter.usage(log_time);
         add(id, usage.spent, usage.held, counter.limit);
     }
-    let is_listed = |account: &Account| !account.is_superseded() && !account.name.is_of_task();
+    // The spent Budgets of deleted keys would crowd out the limits in force, so they are listed only if selected.
+    let is_hidden = |name: &Name| selector.is_empty() && moment.is_of_deleted_budget(name);
+    let is_listed = |account: &Account| !account.is_superseded() && !is_hidden(&account.name);
     for (id, account) in selector.accounts(state).filter(|(_, account)| is_listed(account)) {
         add(id, account.used(log_time), account.reserved(log_time), account.limit);
     }
