@@ -36,7 +36,8 @@ struct Key {
 }
 
 pub fn start(callers: &mut Callers) {
-    callers.add("keys: rare calls with imported ones", 100, async |caller| {
+    // Within a quarter of an hour, every node has compiled all their Sessions, which take over 20 MiB.
+    callers.add_filling("keys: rare calls with imported ones", 300, async |caller| {
         ask(caller, &rare(caller.round % RARE_KEYS), "fast").await?.expect(200, "piece19").map(drop)
     });
 
