@@ -73,7 +73,8 @@ async fn report(caller: &mut Caller) -> Result<()> {
 
 /// The events are the failing upstream and the approvals that nobody decides.
 async fn notified(caller: &mut Caller) -> Result<()> {
-    let (token, name) = (Some(caller.soak.token.as_str()), json!({ "name": "alerts" }));
+    let token = Some(caller.soak.token.as_str());
+    let name = json!({ "name": "alerts" });
     loop {
         let status = caller.member().call(token, [CORE, "GetNotifier"], &name).await?["status"].take();
         ensure!(status["lastError"].is_null(), "its status is {status}");

@@ -16,7 +16,8 @@ pub fn start(callers: &mut Callers) {
 }
 
 fn client(caller: &Caller, is_modern: bool) -> Client {
-    let (host, key) = (format!("tools.{DOMAIN}"), caller.soak.token.clone());
+    let host = format!("tools.{DOMAIN}");
+    let key = caller.soak.token.clone();
     Client { host, path: "/mcp".to_owned(), key, is_modern, session: None }
 }
 

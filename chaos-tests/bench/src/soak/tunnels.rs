@@ -19,7 +19,8 @@ pub fn start(callers: &mut Callers) {
 }
 
 async fn stay(caller: &mut Caller, transport: usize) -> Result<()> {
-    let (client, home) = (caller.soak.tunnels[transport].at(&caller.member().node), tempfile::tempdir()?);
+    let client = caller.soak.tunnels[transport].at(&caller.member().node);
+    let home = tempfile::tempdir()?;
     let (published, served) = (Target { address: free()?, tls: None }, caller.soak.get(client.user, ""));
     let homedir = home.path().display().to_string();
     let mut process = client.start_in(&homedir, &["--publish", &format!("open:{}", published.address)])?;
