@@ -457,6 +457,10 @@ impl Replica {
                     if self.inner.closed.load(Ordering::Acquire) {
                         return std::future::pending().await;
                     }
+                    // A failed write ends Raft's task too, so both branches can be ready at once.
+                    if let Some(reason) = storage.borrow().clone() {
+                        return reason;
+                    }
                     return match &metrics.borrow_watched().running_state {
                         Ok(()) => "the consensus task ended".to_owned(),
                         Err(error) => error.to_string(),
