@@ -110,7 +110,7 @@ impl<'a> Transaction<'a> {
     /// The change that enables the prepared Service. It keeps what was edited meanwhile.
     async fn enabling(&mut self, name: &str) -> Result<Change> {
         let stored = editable(self.cluster, Kind::Service, name).await?.context("the Service was deleted meanwhile")?;
-        Ok(put(&with_unfinished(portable::object(&stored), false), stored.resource_version()))
+        Ok(put(&with_unfinished(portable::object(&stored), false), Some(&stored)))
     }
 
     /// Makes the changes, and notes how to undo them.
@@ -130,7 +130,7 @@ impl<'a> Transaction<'a> {
             // The response to a repeated request may lack them.
             self.is_irreversible |= versions.is_none();
             if let Some((before, after)) = versions.filter(|(before, _)| !self.created.contains(&id(before))) {
-                self.reversals.push(put(&portable::object(&before), after.resource_version()));
+                self.reversals.push(put(&portable::object(&before), Some(&after)));
             }
         }
         Ok(results)
@@ -212,7 +212,7 @@ impl Steps {
                 // Keys and teams name it, so it must exist before the last step.
                 Some(service @ Object::Service(_)) => {
                     steps.service = Some(name::canonical_service(service.name()));
-                    steps.preparing.push(put(&with_unfinished(service, true), "-"));
+                    steps.preparing.push(put(&with_unfinished(service, true), None));
                 }
                 Some(Object::Budget(Budget { spec: Some(spec), .. })) if !is_new(Subject::of(&spec)) => {
                     steps.switching.push(change)

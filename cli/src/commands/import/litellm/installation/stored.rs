@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use anyhow::{Result, anyhow};
+use aws_lc_rs::digest::SHA256;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use octelium_api::{
     Kind, Object,
     control::{Change, change},
@@ -244,7 +246,7 @@ impl<'d> Stored<'d> {
         if old.is_some_and(|old| portable::object(old) == *new) {
             return;
         }
-        self.changes.push(put(new, old.map_or("-", Object::resource_version)));
+        self.changes.push(put(new, old));
     }
 
     /// `is_complete`: whether LiteLLM has nothing but what this import has met.
@@ -268,13 +270,23 @@ impl<'d> Stored<'d> {
     }
 }
 
-/// The change that writes a resource in place of this version.
-pub fn put(object: &Object, version: &str) -> Change {
+/// The change that writes a resource in place of `old`, unless that was edited meanwhile.
+pub fn put(object: &Object, old: Option<&Object>) -> Change {
     Change {
         kind: object.kind().name().to_owned(),
         change: Some(change::Change::Put(object.encode())),
-        expected_version: version.to_owned(),
+        expected_version: old.map_or_else(|| "-".to_owned(), expected_version),
     }
+}
+
+/// A key's `resourceVersion` changes whenever its use is recorded. So this is the digest of the node's `manifest_version` for a key.
+fn expected_version(stored: &Object) -> String {
+    if stored.kind() != Kind::Credential {
+        return stored.resource_version().to_owned();
+    }
+    let mut input = format!("manifest\0{}", stored.uid()).into_bytes();
+    input.extend(portable::object(stored).encode());
+    URL_SAFE_NO_PAD.encode(aws_lc_rs::digest::digest(&SHA256, &input))
 }
 
 /// The digest of a `spec`, without what time or the server changes.
