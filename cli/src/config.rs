@@ -20,6 +20,8 @@ pub use file::{check, has_comments, read};
 
 /// A configuration or token file is never larger, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The home that a container of our image gets, unless its user sets `HOME`.
+const IMAGE_HOME: &str = "/home/octelium";
 
 /// The content of `<home>/config.yaml`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, Serialize)]
@@ -243,7 +245,7 @@ pub fn home(chosen: Option<&str>) -> anyhow::Result<Home> {
         None => match variable("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute()) {
             Some(path) => path.join("octelium"),
             None => match variable(profile) {
-                Some(path) => Path::new(&path).join(settings).join("octelium"),
+                Some(path) => persistent_home(path, variable("OCTELIUM_IMAGE_VOLUME")).join(settings).join("octelium"),
                 None => {
                     return Err(UsageError("there is no home directory: give --homedir or OCTELIUM_HOME".into()).into());
                 }
@@ -251,6 +253,11 @@ pub fn home(chosen: Option<&str>) -> anyhow::Result<Home> {
         },
     };
     Ok(Home::Directory(path))
+}
+
+/// The image's own home ends with its container, so the volume takes its place. Only the image names a volume.
+fn persistent_home(home: String, volume: Option<String>) -> PathBuf {
+    PathBuf::from(volume.filter(|_| home == IMAGE_HOME).unwrap_or(home))
 }
 
 /// The domain in lower case, if it can be one.
@@ -313,6 +320,14 @@ clusters:
         let flags = ClusterFlags { home: Some(home.path().display().to_string()), ..flags };
         let settings = Settings::resolve(&flags)?;
         Ok((home, settings))
+    }
+
+    #[test]
+    fn the_image_keeps_the_log_in_on_its_volume_unless_home_is_set() {
+        let in_image = |home: &str| persistent_home(home.to_owned(), Some("/volume".to_owned()));
+        assert_eq!(in_image(IMAGE_HOME), Path::new("/volume"));
+        assert_eq!(in_image("/work"), Path::new("/work"));
+        assert_eq!(persistent_home(IMAGE_HOME.to_owned(), None), Path::new(IMAGE_HOME));
     }
 
     #[test]

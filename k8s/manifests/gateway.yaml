@@ -270,8 +270,6 @@ spec:
         - name: POD_NAME
           valueFrom:
             fieldRef: {apiVersion: v1, fieldPath: metadata.name}
-        - name: XDG_CONFIG_HOME
-          value: /var/lib/octelium/.config
         - name: OCTELIUM_NODE_CONFIG
           value: /etc/octelium/settings/node.yaml
         - name: OCTELIUM_NODE_CLUSTER_ADDRESS

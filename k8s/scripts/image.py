@@ -85,7 +85,7 @@ def write(output, name, layer, compressor):
         "Entrypoint": ["octelium-node"],
         "Cmd": ["start"],
         # Huge pages double what an idle node takes of its memory limit. octeliumctl keeps its log-in on the volume.
-        "Env": ["PATH=/usr/bin", "MIMALLOC_ALLOW_THP=0", f"XDG_CONFIG_HOME={DATA}/.config"],
+        "Env": ["PATH=/usr/bin", "MIMALLOC_ALLOW_THP=0", f"OCTELIUM_IMAGE_VOLUME={DATA}"],
         "WorkingDir": DATA,
         "Labels": {"org.opencontainers.image.title": "octelium", "org.opencontainers.image.version": name.rpartition(":")[2]},
     }

@@ -89,8 +89,6 @@ spec:
           valueFrom:
             fieldRef: {apiVersion: v1, fieldPath: status.hostIP}
         {{- end }}
-        - name: XDG_CONFIG_HOME
-          value: /var/lib/octelium/.config
         - name: OCTELIUM_NODE_CONFIG
           value: /etc/octelium/settings/node.yaml
         {{- range $setting, $value := include "octelium.settings" . | fromYaml }}
