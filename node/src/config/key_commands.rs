@@ -1,7 +1,7 @@
 //! `sealingKeyWrap` and `sealingKeyUnwrap`: the operator's commands that encrypt and decrypt the sealing key.
 
 use std::{
-    env,
+    env, fs,
     io::{self, Read, Write},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
@@ -52,9 +52,22 @@ fn credentials_in(home: &Path) -> Vec<&'static str> {
     CREDENTIALS.into_iter().filter(|name| home.join(name).exists()).collect()
 }
 
+/// Whether a program other than `octeliumctl` keeps files in this home.
+fn has_dotfiles(home: &Path) -> bool {
+    let names = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.file_name());
+    names(home.to_owned()).any(|name| name != ".config" && name.as_encoded_bytes().starts_with(b"."))
+        || names(home.join(".config")).any(|name| name != "octelium")
+}
+
+/// Other programs, such as `gpg` and `sops`, have places of their own. Those count until the new home is in use.
+fn is_still_needed(former: &Path, home: &Path) -> bool {
+    !credentials_in(former).is_empty() || (has_dotfiles(former) && !has_dotfiles(home))
+}
+
 /// Set while a container has its credential where an earlier image looked for it. Without it, the node wouldn't start.
 fn former_home() -> Option<&'static str> {
-    let is_needed = env::var_os("HOME")? == IMAGE_HOME && !credentials_in(Path::new(FORMER_IMAGE_HOME)).is_empty();
+    let is_needed =
+        env::var_os("HOME")? == IMAGE_HOME && is_still_needed(Path::new(FORMER_IMAGE_HOME), Path::new(IMAGE_HOME));
     is_needed.then_some(FORMER_IMAGE_HOME)
 }
 
@@ -71,7 +84,7 @@ pub(crate) fn credential_warning(data_dir: &Path) -> Option<String> {
         ));
     }
 
-    let home = PathBuf::from(env::var_os("HOME")?).canonicalize().ok()?;
+    let home = former_home().map_or(PathBuf::from(env::var_os("HOME")?), PathBuf::from).canonicalize().ok()?;
     home.starts_with(data_dir.canonicalize().ok()?).then(|| {
         format!("the node's home is in {directory}, where a KMS's program may store its credential: give its user another home")
     })
@@ -166,6 +179,23 @@ mod tests {
     fn an_error_shows_its_cause_and_no_credential() {
         let errors = b"+ login secret_id=6a174c20-f6de-a53c-74d2-6018fcceff64\nPUT https://vault:8200/v1/auth: denied";
         assert_eq!(redacted(errors), "+ login … PUT https://vault:8200/v1/auth: denied");
+    }
+
+    #[test]
+    fn the_former_home_serves_any_program_until_the_new_one_is_in_use() {
+        for (files, is_needed) in [
+            ("former/data former/.config/octelium", false),
+            ("former/.gnupg", true),
+            ("former/.config/sops", true),
+            ("former/.cache new/.aws", false),
+            ("former/.aws new/.cache", true),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            for file in files.split(' ') {
+                fs::create_dir_all(root.path().join(file)).unwrap();
+            }
+            assert_eq!(is_still_needed(&root.path().join("former"), &root.path().join("new")), is_needed, "{files}");
+        }
     }
 
     #[test]
