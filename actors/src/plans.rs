@@ -13,6 +13,8 @@ use crate::{router::Route, sessions::SessionEntry};
 
 /// The most plans in each half of the cache.
 const HALF: usize = 4096;
+/// The fewest misses between two sweeps.
+const SWEEP_MISSES_MIN: usize = 8;
 
 /// The plans of one worker: nothing is shared, so nothing is locked.
 ///
@@ -25,6 +27,7 @@ pub struct Plans {
     /// Not used since then; forgotten when `young` is full.
     old: Half,
     half: usize,
+    misses_until_sweep: usize,
 }
 
 type Half = HashMap<Key, Entry, BuildHasherDefault<AddressHasher>>;
@@ -53,7 +56,7 @@ impl Default for Plans {
 
 impl Plans {
     fn of(half: usize) -> Self {
-        Self { young: Half::default(), old: Half::default(), half }
+        Self { young: Half::default(), old: Half::default(), half, misses_until_sweep: SWEEP_MISSES_MIN }
     }
 
     /// Decides by the policies of Service, User and Session. `ctx` is what [`crate::context_of`] makes of them.
@@ -64,16 +67,25 @@ impl Plans {
         }
         let entry = self.old.remove(&key).unwrap_or_else(|| entry(route, session, ctx));
         let decision = entry.plan.decide(ctx);
-        // Plans of ended Sessions and replaced Routes go before the table grows. The spare room keeps sweeps rare.
-        if self.young.len() == self.young.capacity() {
-            self.young.retain(|_, entry| entry.is_alive());
-            self.young.reserve(self.young.len());
+
+        self.misses_until_sweep -= 1;
+        if self.misses_until_sweep == 0 {
+            self.sweep();
         }
         if self.young.len() >= self.half {
             self.old = std::mem::take(&mut self.young);
         }
         self.young.insert(key, entry);
         decision
+    }
+
+    /// Drops the plans of ended Sessions and replaced Routes, which hold kilobytes of their policies.
+    #[cold]
+    fn sweep(&mut self) {
+        self.young.retain(|_, entry| entry.is_alive());
+        self.old.retain(|_, entry| entry.is_alive());
+        // So a miss pays for looking at about five entries.
+        self.misses_until_sweep = SWEEP_MISSES_MIN.max((self.young.len() + self.old.len()) / 4);
     }
 
     /// How many plans are kept.
@@ -153,6 +165,20 @@ mod tests {
             assert!(is_allowed(&mut plans, &Arc::new(route())));
         }
         assert!(plans.young.len() < 16 && plans.old.is_empty());
+    }
+
+    #[test]
+    fn unused_plans_stay_few_beside_those_in_use() {
+        let mut plans = Plans::of(64);
+        let mut routes: Vec<_> = (0..100).map(|_| Arc::new(route())).collect();
+        assert!(routes.iter().all(|route| is_allowed(&mut plans, route)));
+
+        // These are the old half.
+        routes.drain(..64);
+        for round in 0..100 {
+            assert!(is_allowed(&mut plans, &Arc::new(route())));
+            assert!(round < 25 || (36..=45).contains(&plans.occupancy().used), "round {round}");
+        }
     }
 
     #[test]
