@@ -83,7 +83,14 @@ spec:
     let file = gateway.nodes[0].path("budget.yaml");
     fs::write(&file, exported).unwrap();
     assert!(ctl.run(&format!("apply {}", file.display())).await.contains("1 unchanged"));
+
+    assert!(ctl.run("get ratelimits").await.contains("total:eng"));
     ctl.run("delete budget engineering").await;
+    let all = ctl.run("get ratelimits").await;
+    assert!(!all.contains("engineering"), "{all}");
+    let selected = ctl.run("get ratelimits --budget engineering").await;
+    assert!(selected.contains("total:eng"), "{selected}");
+
     let history = ctl.run("history").await;
     ctl.run(&format!("rollback {}", history.lines().nth(1).unwrap().split(' ').next().unwrap())).await;
     assert_has(
