@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub fn start(callers: &mut Callers) {
-    // This fills the history's 1,000 decisions about approvals within half an hour.
+    // The history keeps up to 4,000 decisions about approvals, in 2 MiB. They still count as growth after an hour.
     callers.add_filling("tasks: a call, a mark and an approval", 1400, work);
 }
 
