@@ -14,6 +14,7 @@ mod keys;
 mod member;
 mod memory;
 mod models;
+mod pools;
 mod records;
 mod sandbox;
 mod tasks;

@@ -35,6 +35,7 @@ pub struct Member {
     pub directory: PathBuf,
     /// Its listener with TLS.
     pub secure: Target,
+    pub metrics: Target,
     /// The connection to its control API.
     pub control: Kept,
     /// Requests to Services whose head was begun. Each owes a record.
@@ -50,9 +51,11 @@ pub async fn start_all(parent: &Path, upstream: SocketAddr, provider: &Provider)
     for number in 1..=NODES {
         let name = format!("node-{number}");
         let directory = parent.join(&name);
+        let metrics = Target { address: free()?, tls: None };
         let mut own: Vec<_> = disk::flags().collect();
         own.push(format!("--archive-directory={}", archive.display()));
         own.push(format!("--cluster-listen={}", free()?));
+        own.push(format!("--metrics-listen={}", metrics.address));
         own.push(format!("--zone=zone-{number}"));
         let mut flags: Vec<_> = own.iter().map(String::as_str).chain(TIMEOUTS).chain(STORES).collect();
 
@@ -64,7 +67,15 @@ pub async fn start_all(parent: &Path, upstream: SocketAddr, provider: &Provider)
             login::start_node(&directory, upstream, true, provider, &flags).await?
         };
         let secure = Target { address: node.tls_address(), tls: Some(trusting(&parent.join("node-1/data/ca.pem"))?) };
-        members.push(Member { name, node, directory, secure, control: Kept::default(), requests: Cell::new(0) });
+        members.push(Member {
+            name,
+            node,
+            directory,
+            secure,
+            metrics,
+            control: Kept::default(),
+            requests: Cell::new(0),
+        });
     }
     Ok(members)
 }

@@ -6,10 +6,11 @@ use anyhow::Result;
 use tokio::time::sleep;
 
 use super::{
-    NODES,
+    NODES, SAMPLES,
     disk::Disk,
     member::Member,
     memory::{self, Sample},
+    pools::Pools,
     records::Records,
 };
 
@@ -19,6 +20,7 @@ const SPARE_FILES: usize = 4 + 2 * 3 * (NODES - 1);
 pub struct Watch {
     pub disk: Disk,
     records: Records,
+    pools: Pools,
     quiet: Sample,
     samples: Vec<Sample>,
 }
@@ -30,6 +32,7 @@ impl Watch {
         Ok(Self {
             disk: Disk::new(&member.directory),
             records: Records::new(&member.directory),
+            pools: Pools::default(),
             quiet,
             samples: Vec::new(),
         })
@@ -40,6 +43,11 @@ impl Watch {
         let minutes = elapsed.as_secs_f64() / 60.0;
         println!("{minutes:5.1} min, {}: {sample}, {}, {} requests", member.name, self.disk, member.requests.get());
         self.samples.push(sample);
+
+        let ends_sixth = self.samples.len().is_multiple_of(SAMPLES as usize / 6);
+        if ends_sixth && let Err(error) = self.pools.sample(&member.metrics).await {
+            println!("The pools of {} can't be read: {error:#}", member.name);
+        }
         self.records.rotate(&member.node).await
     }
 
@@ -66,6 +74,7 @@ impl Watch {
         println!("\n{name}: {} requests to Services left {records} records.", requests.get());
 
         let mut faults = memory::judge(&self.samples, is_long);
+        self.pools.print();
         faults.extend(self.disk.judge(is_long));
         if records != requests.get() {
             faults.push("the records don't match the requests".to_owned());
