@@ -22,6 +22,7 @@ use crate::{
     tasks::{Monitor, Tasks},
 };
 
+/// Keeps the loop from spinning while leadership can't be confirmed, or once the replica has stopped.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// What the settings ask the leader to do.

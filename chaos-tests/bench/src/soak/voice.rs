@@ -60,6 +60,7 @@ async fn converse(caller: &Caller, key: &str, responses: usize) -> Result<()> {
     for _ in 0..responses {
         caller.member().owe(1);
         connection.write_and_await(&question, "response.done").await?;
+        // A speaker pauses between turns.
         sleep(Duration::from_millis(300)).await;
     }
 
