@@ -274,9 +274,10 @@ async fn a_second_start_keeps_the_users_changes_and_calls_none_of_their_models()
 
     let second = Gateway::start(&data, &[("OPENAI_API_KEY", "dummy")], &[]).await;
     second.says("has your changes, and stays as it is. To add the new models");
-    assert!(server.seen().is_empty());
-    assert_eq!(second.call("/v1/chat/completions", &chat("demo")).await.status, 200);
-    assert_eq!(server.seen().len(), 1);
+    assert!(server.seen().is_empty(), "{:?}", server.seen());
+    let answer = second.call("/v1/chat/completions", &chat("demo")).await;
+    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(server.seen().len(), 1, "{:?}", server.seen());
     second.quickstart.api(&data).await.core().delete_credential(deletion("ai-agent")).await.unwrap();
     second.quickstart.stop().await;
 
@@ -293,7 +294,8 @@ async fn a_second_start_keeps_a_changed_budget() {
 
     let second = Gateway::start(&data, &[], &[]).await;
     assert!(!second.quickstart.text.contains("$5 a day"));
-    assert_eq!(second.call("/v1/chat/completions", &chat("demo")).await.code(), "BUDGET_EXCEEDED");
+    let answer = second.call("/v1/chat/completions", &chat("demo")).await;
+    assert_eq!(answer.code(), "BUDGET_EXCEEDED", "{}", answer.text());
 }
 
 #[tokio::test]

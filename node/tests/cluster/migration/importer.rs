@@ -218,7 +218,9 @@ impl Move<'_> {
 
     async fn a_change_on_both_sides_needs_overwrite(&self) {
         self.installation.lock()["/key/list"][3]["models"] = json!(["fast"]);
-        assert!(self.import("").await.errors.contains("pass --overwrite"));
+        // This also disables `guarded` again, whose first use may be recorded meanwhile.
+        let run = self.import("").await;
+        assert!(run.code == 0 && run.errors.contains("pass --overwrite"), "{run:?}");
         assert!(self.is_refused("renewed", "fast").await);
 
         self.import("--overwrite").await.ok();
