@@ -158,6 +158,7 @@ mod regions;
 mod replay {
     mod people_and_models;
     mod records_and_tasks;
+    mod scopes;
     mod spending_and_agents;
     mod support;
     mod teams;
