@@ -48,7 +48,6 @@ await step("a person follows a task, approves its request and clears its marks",
   await callTool(task, "demo_echo");
   await chat(await start(task, { name: "review", budget: "1" }));
   for (const path of ["/inbox", "/contacts", "/%3Cb%3Eadmin", "/send"]) await post("mail", path, task);
-  await follow("Activity");
   await follow("Tasks");
   await follow("fix-4711");
   await admin.sees("POST /<b>admin");
@@ -80,7 +79,7 @@ await step("the console leads from a task to its calls and back", async () => {
   await audit(page);
   await follow("POST /contacts");
   await follow("The task");
-  assert.match(await ctl("logs", "--task", "review"), /^.* starts task review\n.* in task review +demo .*$/);
+  assert.match(await ctl("logs", "--task", "review"), /^.* starts task review +key laptop\n.* in task review +demo .*$/);
 });
 
 await step("an ended task stays in the lists, and so does one from a token exchange", async () => {
