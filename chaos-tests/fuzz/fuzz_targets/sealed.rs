@@ -4,42 +4,16 @@
 
 #![no_main]
 
+#[path = "shared/sealing.rs"]
+mod sealing;
+
 use std::{fs, path::Path, sync::Arc};
 
 use libfuzzer_sys::fuzz_target;
 use octelium_consensus::SealingKey;
-use octelium_records::sealed::{Hash, Host, Metadata, Options, Store};
-use zeroize::Zeroizing;
+use octelium_records::sealed::{Hash, Metadata, Store};
 
 const PARTS: [&[u8]; 4] = [b"plum", b"pear", b"", b"plum"];
-
-struct Node(SealingKey);
-
-impl Host for Node {
-    fn sealing_key_id(&self) -> [u8; 8] {
-        self.0.id()
-    }
-
-    fn seal(&self, plain: &[u8]) -> Vec<u8> {
-        self.0.seal(b"", plain)
-    }
-
-    fn open(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        self.0.open(b"", sealed).ok()
-    }
-
-    fn has_room(&self) -> bool {
-        true
-    }
-
-    fn ceiling(&self, _: u64) -> u64 {
-        u64::MAX
-    }
-
-    fn erased_before(&self, _: Hash) -> u64 {
-        0
-    }
-}
 
 fn damage(path: &Path, [how, high, low, value]: [u8; 4]) -> std::io::Result<()> {
     let mut bytes = fs::read(path)?;
@@ -54,14 +28,8 @@ fn damage(path: &Path, [how, high, low, value]: [u8; 4]) -> std::io::Result<()> 
 }
 
 fn run(directory: &Path, damages: &[[u8; 4]]) -> anyhow::Result<()> {
-    let host = Arc::new(Node(SealingKey::generate()));
-    let options = Options {
-        directory: directory.into(),
-        bytes_max: 1 << 20,
-        memory_bytes_max: 1 << 20,
-        retention_millis_max: 1,
-        is_synced: false,
-    };
+    let host = Arc::new(sealing::Node(SealingKey::generate()));
+    let options = sealing::options(directory);
     let put = |store: &Store, name: u8| {
         let metadata = Metadata { name: [name; 16], expires_millis: 1, ..Metadata::default() };
         store.put(&metadata, &[name], &PARTS[..usize::from(name)])
