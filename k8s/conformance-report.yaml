@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-31T06:10:48Z"
+date: "2027-01-03T02:44:31Z"
 gatewayAPIChannel: standard
 gatewayAPIVersion: v1.7.0
 implementation:
@@ -8,7 +8,7 @@ implementation:
   organization: none
   project: octelium
   url: https://example.com
-  version: 0.4.0
+  version: 0.6.0
 kind: ConformanceReport
 mode: default
 profiles:
