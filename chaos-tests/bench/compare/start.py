@@ -154,13 +154,13 @@ def free():
         return s.getsockname()[1]
 
 
-def wait(port, process):
-    until = time.time() + 20
+def wait(port, process, data):
+    until = time.time() + 60
     while time.time() < until:
         if process.poll() is not None:
             sys.exit(f"octelium-node ended with {process.returncode}")
         with socket.socket() as s:
-            if s.connect_ex(("127.0.0.1", port)) == 0:
+            if s.connect_ex(("127.0.0.1", port)) == 0 and os.path.exists(os.path.join(data, "root.token")):
                 return
         time.sleep(0.02)
     sys.exit("octelium-node doesn't listen")
@@ -220,7 +220,7 @@ def main():
     edition = ["--edition", "2"] if scenario in SHORT_FORM else []
     first = subprocess.Popen(command(data, spare, spare_tls, "--access-log", "off", *edition))
     try:
-        wait(spare, first)
+        wait(spare, first, data)
         documents = "\n---\n".join(one if isinstance(one, str) else json.dumps(one) for one in resources(scenario, upstream))
         ctl(directory, data, spare_tls, "apply", "-", stdin=documents)
         if scenario in ("token", "llm", "mcp", *TURNS, *SHORT_FORM):
