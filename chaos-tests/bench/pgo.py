@@ -246,7 +246,7 @@ def compare(options, upstream):
         medians.append(median(ratios))
         print(f"| {title} | {median(guided):.1f} µs | {median(plain):.1f} µs | {medians[-1]:.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
     mean = geometric_mean(medians)
-    print(f"\nThe profile-guided node uses {abs(1 - mean) * 100:.1f} % {'less' if mean <= 1 else 'more'} CPU than that of `cargo build --release`.")
+    print(f"\nThe profile-guided node uses {abs(1 - mean) * 100:.1f} % {'less' if mean <= 1 else 'more'} CPU than the plain one.")
     print(f"That is the geometric mean of the rows. Each is the median of {options.rounds} rounds of {options.requests:,} requests, kernel included.")
 
 

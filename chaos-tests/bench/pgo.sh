@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the released packages with what the compiler learned from a node under load (profile-guided optimisation), and prints how much
-# CPU their node uses beside that of `cargo build --release`.
+# Builds the packages with what the compiler learned from a node under load (profile-guided optimisation), and prints how much
+# CPU their node uses beside that of the usual packages.
 #
 #     chaos-tests/bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
 #
@@ -28,7 +28,7 @@ unset LLVM_PROFILE_FILE
 
 if [ "$rounds" -gt 0 ]; then
     step "building the plain node"
-    cargo build --release --locked -p octelium-node -p octelium-cli
+    "$root/packaging/compile" "$target/packaged"
 fi
 
 step "building the instrumented node"
@@ -49,6 +49,6 @@ step "packing"
 
 if [ "$rounds" -gt 0 ]; then
     step "comparing"
-    "$root/chaos-tests/bench/pgo.py" compare "$out/release" "$target/release" --rounds "$rounds"
+    "$root/chaos-tests/bench/pgo.py" compare "$out/release" "$target/packaged/release" --rounds "$rounds"
 fi
 step "done"
