@@ -31,7 +31,7 @@ from litellm.types.llms.openai import ResponseAPIUsage, ResponsesAPIResponse  # 
 
 litellm.suppress_debug_info = True
 # The catalog has the prices that genai-prices had on one day, without its later changes.
-GENAI_DATE = datetime(2026, 12, 28, 2, tzinfo=UTC)
+GENAI_DATE = datetime(2027, 1, 3, 2, tzinfo=UTC)
 LITELLM_NAMES = {"vercel": "vercel_ai_gateway", "nvidia": "nvidia_nim", "alibaba": "dashscope", "moonshotai": "moonshot"}
 GENAI_NAMES = {"gemini": "google", "vertex": "google", "bedrock": "aws", "xai": "x-ai", "voyage": "voyageai", "moonshot": "moonshotai"}
 
