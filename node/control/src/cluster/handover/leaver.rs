@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    on_disk, receipts,
+    ROUND_MIN, on_disk, receipts,
     transfer::{Error, Transfer, move_file},
     wire::{Ending, Order, Outcome, Step, StoreKind, ask_all},
 };
@@ -89,7 +89,7 @@ pub async fn serve(control: &Control) {
             continue;
         };
 
-        let round = Round::new(control, order);
+        let mut round = Round::new(control, order);
         let outcome = Box::pin(round.run()).await;
         let files = round.moved.load(Relaxed);
         tracing::info!(files, problem = outcome.problem, "this node has handed over records and statistics");
@@ -117,7 +117,7 @@ async fn files(inner: &Arc<Inner>, kind: StoreKind) -> VecDeque<File> {
 struct Round<'a> {
     control: &'a Control,
     order: Order,
-    began: Instant,
+    deadline: Instant,
     moved: AtomicUsize,
     /// Counts the choices of an heir, so that each gets its turn.
     turn: AtomicUsize,
@@ -146,16 +146,19 @@ impl Queue {
 
 impl<'a> Round<'a> {
     fn new(control: &'a Control, order: Order) -> Self {
-        Self { control, order, began: Instant::now(), moved: 0.into(), turn: 0.into(), failure: Mutex::default() }
+        let deadline = Instant::now() + order.within();
+        Self { control, order, deadline, moved: 0.into(), turn: 0.into(), failure: Mutex::default() }
     }
 
     fn is_over(&self) -> bool {
-        self.began.elapsed() >= self.order.within() || self.control.inner.handover.rounds.latest().0 != self.order.round
+        Instant::now() >= self.deadline || self.control.inner.handover.rounds.latest().0 != self.order.round
     }
 
-    async fn run(&self) -> Outcome {
+    async fn run(&mut self) -> Outcome {
         let inner = &self.control.inner;
         let Some(mut heirs) = self.heirs().await else { return Outcome::default() };
+        // The wait for a silent member would use up most of a short round.
+        self.deadline = self.deadline.max(Instant::now() + ROUND_MIN);
 
         let mut outcome = self.move_all(&mut heirs).await;
         if self.order.ending() == Ending::Silent || outcome.needs_more_time && self.order.ending() != Ending::Receipt {
