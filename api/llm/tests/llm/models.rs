@@ -105,6 +105,22 @@ fn a_loaded_price_replaces_the_built_in_one_and_keeps_its_facts() {
 }
 
 #[test]
+fn expired_rates_are_corrected_unless_a_loaded_price_has_others() {
+    let rates = |cluster: &Table, model: &str| {
+        let price = cluster.price(cluster.get(model).unwrap()).unwrap();
+        [Kind::Input, Kind::CacheRead].map(|kind| price.rate(kind, 0, Options::default()))
+    };
+    let model = "gemini/gemini-3.8-flash";
+    assert_eq!(rates(built_in(), model), [1_500_000, 150_000]);
+    assert_eq!(rates(built_in(), "vertex_ai/gemini-flash-latest"), [1_500_000, 150_000]);
+
+    let expired = load(&json!({ model: { "input_cost_per_token": 7.5e-7, "cache_read_input_token_cost": 7.5e-8 } }));
+    assert_eq!(rates(&expired, model), [1_500_000, 150_000]);
+    let own = load(&json!({ model: { "input_cost_per_token": 9e-6 } }));
+    assert_eq!(rates(&own, model), [9_000_000; 2]);
+}
+
+#[test]
 fn no_entry_is_lost_where_the_parts_of_a_file_meet() {
     let members = r#""n": 123, "groq/a{": {"mode": "}"}, "groq/b": {"input_cost_per_token": 0}}"#;
     for cut in 0..members.len() {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use octelium_llm::{
     Media, Usage,
-    catalog::Provider,
+    catalog::{CORRECTIONS, Provider},
+    json::Json,
     model::{Site, Table, Tables, built_in},
     price::{Kind, Options, Price},
 };
@@ -16,6 +17,19 @@ fn site(provider: &str) -> Site {
 fn price(config: &str, site: &Site, model: &str) -> Option<Arc<Price>> {
     let table = Table::read(config.as_bytes()).unwrap();
     Some(Tables { config: Some(&table), ..Tables::default() }.describe(site, model).price?.0)
+}
+
+/// The text of an entry with the corrected values of its members. It gains none, so a copy has to inherit those.
+fn with_current_rates(key: &str, entry: Json<'_>) -> String {
+    let is_key = |model: Json<'_>| model.text().as_deref() == Some(key);
+    let corrections = Json::new(CORRECTIONS[0].as_bytes()).items().filter(|one| one.get("models").items().any(is_key));
+    let mut text = String::from_utf8_lossy(entry.raw()).into_owned();
+    for member in corrections.flat_map(|one| one.get("set").members()) {
+        let name = String::from_utf8_lossy(&member.key);
+        let written = |value: Json<'_>| format!(r#""{name}":{}"#, String::from_utf8_lossy(value.raw()));
+        text = text.replace(&written(entry.get(&name)), &written(member.value));
+    }
+    text
 }
 
 #[test]
@@ -30,7 +44,7 @@ fn a_copy_of_a_listed_entry_costs_the_same() {
             continue;
         }
         let (site, name) = (Site::new(entry.provider, "", ""), entry.key());
-        let copy = format!(r#"{{"{name}": {}}}"#, String::from_utf8_lossy(entry.json().raw()));
+        let copy = format!(r#"{{"{name}": {}}}"#, with_current_rates(name, entry.json()));
         let costs = |config: &str| {
             let price = price(config, &site, name)?;
             Some([Options::default(), Options::default().dearest()].map(|options| price.cost(&usage, options)))

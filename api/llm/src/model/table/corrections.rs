@@ -33,8 +33,11 @@ pub(super) fn apply(key: &str, entry: Json<'_>) -> Option<Vec<u8>> {
     for correction in own.flat_map(|one| one.set.members()) {
         // A value that has changed since the built-in table is newer than its correction.
         let is_newer = entry != original && {
-            let [now, then] = [entry, original].map(|entry| entry.get(&String::from_utf8_lossy(&correction.key)));
-            now.is_set() && !is_same(now, then)
+            let name = String::from_utf8_lossy(&correction.key);
+            let [now, then] = [entry, original].map(|entry| entry.get(&name));
+            // A token rate that a loaded price leaves out follows from its other rates.
+            let is_token_rate = name.contains("token") && name.contains("cost");
+            (now.is_set() || is_token_rate) && !is_same(now, then)
         };
         if !is_newer {
             members.retain(|(key, _)| *key != correction.key);
