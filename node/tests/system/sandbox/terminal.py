@@ -41,6 +41,8 @@ def press(keys, expected):
 
 
 press("", "code 0>")
+# The kernel echoes a key after it has sent its signal, so `^C` could land within the line that reports it.
+press("stty -echo\n", "code 0>")
 press("$CTL run --sandbox -- python3 command.py\n", "ready\r\n")
 press("\x03", "SIGINT 0\r\n")
 press("\x1c", "SIGQUIT 0\r\n")
