@@ -106,6 +106,11 @@ impl Api {
         Self { channel: self.channel.clone(), shows: Shows(Some(access_token.parse().unwrap())) }
     }
 
+    /// The same caller, over the connection of `other`.
+    pub(crate) fn through(&self, other: &Self) -> Self {
+        Self { channel: other.channel.clone(), shows: self.shows.clone() }
+    }
+
     /// As the User of an authentication token.
     pub async fn log_in(&self, token: &str) -> Self {
         let session = self.try_log_in(token, &[]).await.unwrap();

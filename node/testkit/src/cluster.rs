@@ -10,6 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
+    PATIENCE,
     api::Api,
     http::{Answer, Call, Connection},
     until,
@@ -32,6 +33,15 @@ pub struct Cluster {
 impl Cluster {
     pub async fn start() -> Self {
         Self::with(Settings::default()).await
+    }
+
+    /// Its `api` waits longer, for calls that take seconds of CPU time.
+    pub async fn for_large_calls() -> Self {
+        let mut cluster = Self::start().await;
+        let host = format!("octelium-api.{DOMAIN}");
+        let anonymous = Api::anonymous_within(cluster.https, &cluster.node.ca_file, &host, &host, 6 * PATIENCE);
+        cluster.api = cluster.api.through(&anonymous);
+        cluster
     }
 
     /// `settings` win over those of tests.

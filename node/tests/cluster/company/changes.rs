@@ -57,7 +57,7 @@ async fn apply(api: &Api, file: &str, changes: &[&[Change]]) -> Result<ApplyResp
 
 #[tokio::test]
 async fn a_companys_manifest_is_checked_whole_and_made_in_parts() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::for_large_calls().await;
     let api = &cluster.api;
     let state = || cluster.node.control.watch().borrow().clone();
     let group = resource("Group", "staff", json!({}));
@@ -102,7 +102,7 @@ async fn a_companys_manifest_is_checked_whole_and_made_in_parts() {
 
 #[tokio::test]
 async fn changes_that_are_only_valid_together_are_not_divided() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::for_large_calls().await;
     let api = &cluster.api;
     api.apply(&[user("giver", &[])]).await;
 

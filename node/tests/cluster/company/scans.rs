@@ -99,7 +99,7 @@ fn provider(name: &str, user: &str) -> Value {
 #[tokio::test]
 async fn a_restore_of_many_people_is_checked_whole_and_written_in_parts() {
     // These stand for many, by their size.
-    let old = Cluster::start().await;
+    let old = Cluster::for_large_calls().await;
     let spec = json!({ "type": "WORKLOAD", "attrs": { "text": "a".repeat(19_900) } });
     for first in (0..640).step_by(80) {
         let large = (first..first + 80).map(|number| resource("User", &format!("user-{number}"), spec.clone()));
@@ -119,7 +119,7 @@ async fn a_restore_of_many_people_is_checked_whole_and_written_in_parts() {
     }
 
     // The last batch of Users takes her rights.
-    let new = Cluster::start().await;
+    let new = Cluster::for_large_calls().await;
     let alice = administrator(&new.api, "alice", json!([])).await;
     new.api.apply(&[workload("later"), provider("later", "later")]).await;
     let begin = |prune| Begin { passphrase: PASSPHRASE.into(), prune, ..Begin::default() };
