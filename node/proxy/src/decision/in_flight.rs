@@ -326,6 +326,19 @@ pub fn until_revoked<F: Future>(
     })
 }
 
+/// Checks a request against the newest views, without waiting for the worker, which gathers changes before it compares.
+///
+/// # Errors
+/// Why the request may not go on.
+pub(crate) async fn check_now(exchange: &mut Exchange) -> Result<(), Rejection> {
+    let (Some(guard), watched, _) = exchange.guarded() else { return Ok(()) };
+    poll_fn(|cx| match guard.check(watched, cx) {
+        Ok(()) if guard.share.is_some() => Poll::Pending,
+        checked => Poll::Ready(checked),
+    })
+    .await
+}
+
 impl RevocationGuard {
     /// Ready with the reason if the request may not go on. Otherwise the task is woken when the next check is due.
     #[inline]

@@ -93,6 +93,8 @@ impl Decider {
         prompt: Prompt,
         message: Option<&Bytes>,
     ) -> Result<Allowed, Rejection> {
+        in_flight::check_now(outer).await?;
+
         let mut call = Call::new(self.call.protocol, self.call.route.clone());
         call.own_account.clone_from(&self.call.own_account);
         let call = Rc::new(call);
