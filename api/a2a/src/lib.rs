@@ -18,6 +18,8 @@ pub use self::{
 
 /// For the ID of a task or context, as a caller knows it.
 const ID_BYTES_MAX: usize = 1024;
+/// For an ID or page token of the agent. An invented context fits, with its prefix and any escapes.
+const RAW_ID_BYTES_MAX: usize = 8 * ID_BYTES_MAX;
 
 /// What an ID names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

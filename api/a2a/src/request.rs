@@ -14,11 +14,13 @@ use self::members::{
     CONFIGURATION, ID, IN_PARAMS, MESSAGE, MESSAGE_CONTEXT, MESSAGE_ID, MESSAGE_TASK, METHOD, NAMES, NOT_IN_MESSAGE,
     PAGE_TOKEN, PARAMS, PARAMS_CONTEXT, PARAMS_TASK, PUSH_CONFIGS, REFERENCES, Spans,
 };
-use crate::{Fault, ID_BYTES_MAX, IdKind, Ids, Method, Version, write_string};
+use crate::{Fault, ID_BYTES_MAX, IdKind, Ids, Method, RAW_ID_BYTES_MAX, Version, write_string};
 
 /// For `id` and `messageId`, which may differ from what an approver has seen.
 const CALL_ID_BYTES_MAX: usize = 256;
 const REFERENCES_MAX: usize = 256;
+/// The longest token of a response fits when it is sealed.
+const PAGE_TOKEN_BYTES_MAX: usize = RAW_ID_BYTES_MAX / 2 * 3;
 
 /// A valid request.
 #[derive(Debug, Clone)]
@@ -167,8 +169,11 @@ impl Request {
         }
 
         // JavaScript's SDK would take `["id"]` for `"id"`.
-        if self.ids().any(|(_, id)| id.is_set() && !is_string(id, ID_BYTES_MAX)) {
-            return invalid(format!("an ID or page token must be a string of at most {ID_BYTES_MAX} bytes"));
+        for (kind, id) in self.ids() {
+            let bytes_max = if kind == IdKind::Page { PAGE_TOKEN_BYTES_MAX } else { ID_BYTES_MAX };
+            if id.is_set() && !is_string(id, bytes_max) {
+                return invalid(format!("an ID or page token must be a string of at most {bytes_max} bytes"));
+            }
         }
         if self.get(MESSAGE_ID).is_set() && !is_call_id(self.get(MESSAGE_ID)) {
             return invalid(format!("`messageId` must be a string of at most {CALL_ID_BYTES_MAX} bytes"));

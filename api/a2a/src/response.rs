@@ -6,10 +6,8 @@ use octelium_json::{
 };
 use octelium_mcp::sse::{self, Decoder, Event};
 
-use crate::{Fault, ID_BYTES_MAX, IdKind, Ids, write_string};
+use crate::{Fault, IdKind, Ids, RAW_ID_BYTES_MAX, write_string};
 
-/// An invented context fits, with its prefix and any escapes.
-const RAW_ID_BYTES_MAX: usize = 8 * ID_BYTES_MAX;
 /// A response of nothing but short IDs would grow to many times its size.
 const GROWTH_BYTES_MAX: usize = 4 << 20;
 

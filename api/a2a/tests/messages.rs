@@ -141,6 +141,11 @@ fn a_caller_knows_only_sealed_page_tokens() {
     let list = |token: &str| call("ListTasks", &format!(r#"{{"pageToken":"{token}","contextId":"C:c"}}"#));
     assert_eq!(open(&list("P:p")), Ok(raw(&list("p"))));
     assert_eq!(open(&list("p")), Err(Fault::INVALID_PARAMS));
+
+    // An agent's cursor of 8 KiB grows to about this length when it is sealed.
+    let long = "p".repeat(11_000);
+    assert_eq!(open(&list(&format!("P:{long}"))), Ok(raw(&list(&long))));
+    assert_eq!(open(&list(&format!("P:{long}{long}"))), Err(Fault::INVALID_PARAMS));
 }
 
 #[test]
