@@ -15,8 +15,10 @@ mod position;
 mod purse;
 pub mod recovery;
 mod tally;
+mod warnings;
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -29,12 +31,13 @@ use octelium_consensus::{
 use octelium_http::occupancy::Occupancy;
 use tokio::time::Instant;
 
+pub use desk::Ticket;
 pub(crate) use desk::{Desk, Key};
-pub use desk::{Ticket, Warning};
 pub use octelium_consensus::state::budgets::Unit;
 pub use outage::Outage;
 pub use period::{Every, Period};
 pub use purse::Hold;
+pub use warnings::Warning;
 
 use crate::{
     rate_limiter::{CounterName, Owner},
@@ -314,10 +317,10 @@ impl Budgets {
         holder::warn(&self.cluster, name, percent);
     }
 
-    /// The warnings that this node has given, and how often.
+    /// The latest warnings that this node has given, and how often.
     pub fn warnings(&self) -> Vec<(Warning, u64)> {
-        let mut all = self.cluster.warnings.lock().clone();
-        for (warning, count) in &*self.local.warnings.lock() {
+        let mut all: BTreeMap<Warning, u64> = self.cluster.warnings.lock().counts().cloned().collect();
+        for (warning, count) in self.local.warnings.lock().counts() {
             *all.entry(warning.clone()).or_default() += count;
         }
         all.into_iter().collect()

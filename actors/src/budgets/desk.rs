@@ -1,7 +1,6 @@
 //! Where requests and the holder meet: the purses that requests reserve from, and the holder's inbox.
 
 use std::{
-    collections::BTreeMap,
     ops::RangeInclusive,
     sync::{
         Arc,
@@ -27,6 +26,7 @@ use super::{
     backlog::BATCHES_FREE,
     holder::cached_accounts_max,
     purse::{Purse, Urgency, until},
+    warnings::Warnings,
 };
 use crate::{
     accounting::Flush,
@@ -63,17 +63,6 @@ pub(super) struct Terms {
     pub(super) warn_at: Vec<u8>,
     pub(super) ends_unix_nanos: Option<i64>,
     pub(super) owner: Owner,
-}
-
-/// A percentage of `warnAt` that was crossed.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Warning {
-    /// The name of the Service.
-    pub service: String,
-    /// The name of the plugin.
-    pub plugin: String,
-    /// The percentage.
-    pub percent: u8,
 }
 
 pub(super) enum Mail {
@@ -119,7 +108,7 @@ pub(crate) struct Desk {
     pub(crate) recovery: tokio::sync::Mutex<()>,
     pub(super) is_closed: AtomicBool,
     pub(crate) awaits_upgrade: AtomicBool,
-    pub(super) warnings: Mutex<BTreeMap<Warning, u64>>,
+    pub(super) warnings: Mutex<Warnings>,
     pub(super) calls_in_flight: AtomicUsize,
     /// The requests that wait for the log.
     pub(super) batches: AtomicUsize,

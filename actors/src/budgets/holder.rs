@@ -569,5 +569,5 @@ pub(super) fn warn(desk: &Desk, name: &Name, percent: u8) {
     let key = octelium_api::budget::readable_key(&name.key);
     tracing::warn!(service = service_name, plugin = name.plugin, ?key, percent, "a budget has reached a threshold");
     let warning = Warning { service: service_name.clone(), plugin: name.plugin.clone(), percent };
-    *desk.warnings.lock().entry(warning).or_default() += 1;
+    desk.warnings.lock().add(warning);
 }
