@@ -52,10 +52,12 @@ fn credentials_in(home: &Path) -> Vec<&'static str> {
     CREDENTIALS.into_iter().filter(|name| home.join(name).exists()).collect()
 }
 
-/// Whether a program other than `octeliumctl` keeps files in this home.
+/// Whether a program other than `octeliumctl` keeps files in this home. A cache, or the history of a shell, is no sign of that.
 fn has_dotfiles(home: &Path) -> bool {
     let names = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.file_name());
-    names(home.to_owned()).any(|name| name != ".config" && name.as_encoded_bytes().starts_with(b"."))
+    let is_kept =
+        |name: &str| name.starts_with('.') && ![".config", ".cache"].contains(&name) && !name.ends_with("_history");
+    names(home.to_owned()).any(|name| is_kept(&name.to_string_lossy()))
         || names(home.join(".config")).any(|name| name != "octelium")
 }
 
@@ -187,6 +189,8 @@ mod tests {
             ("former/data former/.config/octelium", false),
             ("former/.gnupg", true),
             ("former/.config/sops", true),
+            ("former/.gnupg new/.bash_history new/.cache", true),
+            ("former/.gnupg new/.gnupg", false),
             ("former/.cache new/.aws", false),
             ("former/.aws new/.cache", true),
         ] {
