@@ -5,6 +5,8 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
+    thread,
+    time::Instant,
 };
 
 use tokio::process::{Child, Command};
@@ -63,6 +65,20 @@ pub fn send_to(id: u32, name: &str) {
     assert!(
         std::process::Command::new("/bin/sh").args(["-c", &format!("kill -s {name} {id}")]).status().unwrap().success()
     );
+
+    // `kill` only wakes one thread, which then stops the others. On a busy machine, they go on until it gets a core.
+    let deadline = Instant::now() + PATIENCE;
+    while name == "STOP" && is_running(id) {
+        assert!(Instant::now() < deadline, "the process {id} didn't stop");
+        thread::yield_now();
+    }
+}
+
+/// Whether a process has threads, and none has stopped or ended. Always false without Linux's `/proc`.
+fn is_running(id: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten();
+    let statuses: Vec<_> = threads.filter_map(|thread| fs::read_to_string(thread.path().join("status")).ok()).collect();
+    !statuses.is_empty() && !statuses.iter().any(|status| status.contains("State:\tT") || status.contains("State:\tZ"))
 }
 
 /// Runs it to its end.
