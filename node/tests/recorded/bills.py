@@ -36,6 +36,11 @@ LITELLM_NAMES = {"vercel": "vercel_ai_gateway", "nvidia": "nvidia_nim", "alibaba
 GENAI_NAMES = {"gemini": "google", "vertex": "google", "bedrock": "aws", "xai": "x-ai", "voyage": "voyageai", "moonshot": "moonshotai"}
 
 
+def decoded(tokens: list[int]) -> str:
+    """The text that tiktoken reads from these tokens of OpenAI's embedding models."""
+    return str(litellm.encoding.decode(tokens))
+
+
 def stated(recording: Recording) -> float | None:
     usage = recording.content.usage
     if usage.get("cost_in_usd_ticks"):  # Azure sends 0 for Grok, which isn't free there.

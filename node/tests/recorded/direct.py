@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from urllib.parse import unquote
 
+import bills
 import formats
 import rules
 from gateway import Gateway, Result, Upstream
@@ -110,7 +111,19 @@ def guards(gateway: Gateway, recordings: list[Recording]) -> Outcomes:
         yield recording, guarded(recording, result)
 
 
+def embedded_tokens(recording: Recording) -> list[list[int]]:
+    """The lists of tokens in a request for embeddings."""
+    given = recording.request.json.get("input") if recording.api == "embeddings" else None
+    candidates = [given, *given] if isinstance(given, list) else []
+    return [each for each in candidates if isinstance(each, list) and each and all(isinstance(item, int) for item in each)]
+
+
 def guarded(recording: Recording, result: Result) -> Outcome:
+    if result.forwarded and (tokens := embedded_tokens(recording)):
+        expected = recording.request.json | {"input": [bills.decoded(each) for each in tokens]}
+        is_decoded = result.forwarded.json == expected and result.response.body == recording.response.body
+        return Outcome("tokens to embed become their text") if is_decoded else fault("tokens to embed didn't become their text")
+
     said = json.dumps([recording.content.text, recording.content.parsed_calls()])
     has_word = WORD in f"{recording.request.body}{recording.response.body}{said}"
     if not result.forwarded or not (has_word or recording.request.is_stream):

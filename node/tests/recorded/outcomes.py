@@ -32,6 +32,7 @@ REFUSALS = [
     ("a conversation that wasn't created through the gateway", r"`conversation` must be an ID from", r'"conversation"'),
     ("a second model, which policies wouldn't see", r"an advisor|`(models|fallbacks)` isn't supported", r'advisor|"(models|fallbacks)"'),
     ("a guard can't read tokens", r"^GUARD_DENIED .*(tokens|[lL]ogprobs)", r'[lL]ogprobs|ai21\.j2|"(prompt|input)": \[+\d'),
+    ("a token to embed that OpenAI's vocabulary lacks", r"tokens of cl100k_base", r'"input": \[[\d, \[\]]*\b10[1-9]\d{3}\b'),
     (
         "a model that runs tools or other models has no bound",
         r"^UNBOUNDED .*(by itself|reasoning.mode)",
