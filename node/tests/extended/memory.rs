@@ -197,6 +197,8 @@ async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
 
     drop(readers);
     callers.shutdown().await;
+    // A caller's close waits behind the rest of its upload, so the node would keep that socket until its `writeTimeout`.
+    stage.end_stalls();
     until("the memory's return", async || (stage.gauge("used_bytes").await < LIMIT_BYTES / 2).then_some(())).await;
     until("a large prompt", async || (stage.call(chat(1 << 20)).await.status == 200).then_some(())).await;
     assert_eq!(stage.call(get("plain", "/33554432")).await.body.len(), 32 << 20);
