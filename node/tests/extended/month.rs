@@ -298,6 +298,11 @@ impl Company {
     /// Waits until the bucket has a backup of today, and each node's records from the first day on.
     async fn wait_for_uploads(&self, bucket: &Bucket) {
         let (api, recently) = (self.api().await, Utc::now().timestamp() - 3600);
+        println!("{:?}", archive::status(&api).await);
+
+        // The bucket has refused all past days, so restarts have met attempts, which lengthens the pause. New settings end it.
+        let changed = json!({ "records": true, "backups": { "every": { "hours": 5 } } });
+        self.apply(&[archive::config(&bucket.url(), changed)]).await;
         until("the uploads", async || {
             let status = archive::status(&api).await;
             let has_records = status.records.iter().all(|node| node.is_reachable && node.waiting_files == 0);
