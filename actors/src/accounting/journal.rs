@@ -54,6 +54,8 @@ pub(super) struct Writer {
     failure: Option<(Instant, Written)>,
     /// A flush has failed, so each write tries another.
     owes_flush: bool,
+    /// Whether a file of this start has ever reached the disk.
+    is_stored: bool,
     is_dirty: Arc<Notify>,
     _syncing: JoinSet<()>,
 }
@@ -63,7 +65,7 @@ impl Writer {
         let (path, is_dirty) = (Arc::<Path>::from(path(directory, sender)), Arc::new(Notify::new()));
         let mut syncing = JoinSet::new();
         syncing.spawn(boxed(sync(Arc::clone(&path), Arc::clone(&is_dirty))));
-        Self { path, file: None, failure: None, owes_flush: false, is_dirty, _syncing: syncing }
+        Self { path, file: None, failure: None, owes_flush: false, is_stored: false, is_dirty, _syncing: syncing }
     }
 
     /// Appends the record, or starts over with a checkpoint that includes it. That is made before this returns.
@@ -79,10 +81,14 @@ impl Writer {
     async fn write_to(&mut self, open: Option<(File, usize)>, record: Record) -> Written {
         let path = Arc::clone(&self.path);
         let flushes = record.is_flushed || self.owes_flush;
+        let is_stored = self.is_stored;
         let writing = blocking(move || {
             let bytes = frame(&record.encode_to_vec())?;
             let Some((mut file, room)) = open else {
-                return Ok((create(&path, &bytes)?, bytes.len() + GROWTH_BYTES, false));
+                let (file, is_flushed) = create(&path, &bytes, is_stored)?;
+                // Without room, the next write starts over, and so flushes the directory too.
+                let room = if is_flushed { bytes.len() + GROWTH_BYTES } else { 0 };
+                return Ok((file, room, !is_flushed));
             };
             file.write_all(&bytes)?;
             let owes_flush = flushes && file.sync_data().is_err();
@@ -92,6 +98,7 @@ impl Writer {
             Ok((file, room, owes_flush)) => {
                 (self.file, self.failure) = (Some((file, room)), None);
                 self.owes_flush = owes_flush;
+                self.is_stored |= !owes_flush;
                 self.is_dirty.notify_one();
                 if owes_flush { Written::Stale } else { Written::Whole }
             }
@@ -125,15 +132,22 @@ fn path(directory: &Path, sender: u64) -> PathBuf {
     directory.join(format!("{sender:016x}"))
 }
 
-fn create(path: &Path, first: &[u8]) -> io::Result<File> {
+/// Returns the file, and whether it was flushed. One that wasn't replaces none that `is_stored`. But it is better than no file: it
+/// outlasts the process, which a disk that can't flush is about to end.
+fn create(path: &Path, first: &[u8], is_stored: bool) -> io::Result<(File, bool)> {
     let (directory, temporary) = (path.parent().unwrap_or(path), path.with_file_name("next"));
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut file = File::create(&temporary)?;
     file.write_all(&[&MAGIC[..], &boot_id().unwrap_or([0; 36]), first].concat())?;
-    file.sync_data()?;
+
+    let flush = |file: &File| match file.sync_all() {
+        Err(error) if is_stored => Err(error),
+        result => Ok(result.is_ok()),
+    };
+    let is_flushed = flush(&file)?;
     fs::rename(temporary, path)?;
-    File::open(directory)?.sync_all()?;
-    Ok(file)
+    let is_listed = flush(&File::open(directory)?)?;
+    Ok((file, is_flushed && is_listed))
 }
 
 /// Overwriting needs no room on most file systems.

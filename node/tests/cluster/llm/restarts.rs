@@ -1,6 +1,10 @@
 //! Budgets and usage across crashes, stops and damaged journals.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use futures_util::future::join_all;
 use octelium_api::control::{
@@ -14,7 +18,7 @@ use crate::{
     ports::free,
     support::{
         llm::{Gateway, ask::chat, budget, exchange::Exchange, with},
-        until,
+        skip, until,
     },
 };
 
@@ -236,6 +240,33 @@ async fn a_journal_that_is_copied_back_charges_nothing_twice() {
         assert_eq!(settled(&gateway, "ceiling", calls).await.micro_dollars, calls * COST);
         crash(&mut gateway, 0).await;
     }
+}
+
+#[tokio::test]
+async fn a_journal_that_was_never_flushed_frees_a_ceilings_share_after_a_crash() {
+    let fiu = Path::new("/usr/lib/fiu");
+    if !fiu.exists() {
+        return skip("libfiu is missing; .ci/tools/faults installs it");
+    }
+
+    let directory = tempfile::tempdir().unwrap();
+    let control = directory.path().join("fiu").display().to_string();
+    let preload = format!("{0}/fiu_run_preload.so {0}/fiu_posix_preload.so", fiu.display());
+    let environment = [("LD_PRELOAD", &*preload), ("FIU_CTRL_FIFO", &control)];
+    let mut gateway = with_services(Gateway::within(directory, &[], &environment).await).await;
+
+    // The log goes on, since it uses `fdatasync`.
+    let id = gateway.nodes[0].process().id().to_string();
+    let failing =
+        Command::new("fiu-ctrl").args(["-f", &control, "-c", "enable name=posix/io/sync/fsync", &id]).status();
+    assert!(failing.unwrap().success());
+    let refused = open(&gateway, "ceiling", 0, "gpt-ok", 100).await.finish().await;
+    assert_eq!(refused.short(), (503, "RATE_LIMIT_UNAVAILABLE"), "{}", refused.text());
+
+    gateway.nodes[0].process.take().unwrap().kill().await;
+    restart(&mut gateway).await;
+    until("the share's return", async || (account(&gateway, "ceiling").await.1 == 0).then_some(())).await;
+    assert_ceiling_is_free(&gateway).await;
 }
 
 /// Cuts three streams under the ceiling off, and gives the journal another boot's ID and this tail.
