@@ -30,11 +30,10 @@ impl LocalLease {
         Self { id, until, granted, given_at: 0, left: AtomicU32::new(granted), reported: AtomicU32::new(0) }
     }
 
-    /// Takes one token. The request counts as admitted at this moment, which is before `until` and before any [`Self::stop`].
-    fn take(&self, clock: &impl Fn() -> u64) -> bool {
-        let taken = self.left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
-        // The clock is read again, as this thread may have been suspended: a token that is taken too late is spent, and admits nobody.
-        taken && clock() < self.until
+    /// Takes one token. The request counts as admitted at `now`, which is before `until` and before any [`Self::stop`]. That holds however
+    /// long the thread has been suspended since, so a token that is taken always admits its request.
+    fn take(&self, now: u64) -> bool {
+        now < self.until && self.left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok()
     }
 
     /// Ends the lease: later requests find it empty. Returns how many tokens were spent.
@@ -188,7 +187,7 @@ impl LocalCounter {
             }
         }
         // The oldest lease expires first.
-        let spent = listed(leases).find(|lease| now < lease.until && lease.take(clock))?;
+        let spent = listed(leases).find(|lease| lease.take(now))?;
         let token = Token::Leased { lease: spent.id, given_at: spent.given_at };
         let soon = now.saturating_add(u64::from(self.renew_us.load(Relaxed)) * 1_000);
         let (mut left, mut lasting) = (u64::from(first.unleased), 0);
@@ -378,13 +377,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_was_taken_too_late_admits_nobody_and_is_spent() {
+    fn a_lease_that_expires_while_its_token_is_taken_loses_none() {
         let counter = counter();
         counter.add(Arc::new(LocalLease::new(1, 100, 2)));
-        let clock = std::cell::Cell::new(0);
-        // The first look is in time; then the thread is put aside.
-        let late = || clock.replace(150);
-        assert_eq!(counter.take(&late, false), None);
+        let clock = std::cell::Cell::new(99);
+
+        assert!(counter.take(&|| clock.replace(100), false).is_some());
+        assert_eq!(take(&counter, 100), None);
         assert_eq!(counter.end(1).map(|(_, spent)| spent), Some(1));
     }
 
