@@ -107,6 +107,8 @@ pub struct OwnState {
     alarm: Option<(u64, Alarm)>,
     /// Answered once the log knows that no lease is held any more.
     release_reply: Option<RpcReplyPort<()>>,
+    /// The node stops, so a new lease would be lost for a whole window.
+    is_stopping: bool,
     outage: Detector,
     members: usize,
     /// Whether parts wait for tokens.
@@ -150,6 +152,7 @@ impl Actor for RateLimiterActor {
             swept_at: boot_time_ns(),
             alarm: None,
             release_reply: None,
+            is_stopping: false,
         };
         state.publish();
         Ok(state)
@@ -200,6 +203,7 @@ impl Actor for RateLimiterActor {
                 state.leases.release_all();
                 state.woken = true;
                 state.release_reply = Some(reply);
+                state.is_stopping = true;
                 state.tick(&myself);
             }
             Msg::Inspect(reply) => {
@@ -236,7 +240,7 @@ impl OwnState {
     }
 
     fn pay(&mut self, now: u64) {
-        self.is_paying = self.release_reply.is_none() && self.leases.pay(now);
+        self.is_paying = !self.is_stopping && self.leases.pay(now);
     }
 
     /// Updates what requests and metrics read.
