@@ -153,12 +153,14 @@ fn create(path: &Path, first: &[u8], is_stored: bool) -> io::Result<(File, bool)
 /// Overwriting needs no room on most file systems.
 fn mark_torn(path: &Path) -> io::Result<()> {
     fs::remove_file(path.with_file_name("next")).ok(); // there may be none
+    // Otherwise a power cut could bring back the file that this one has replaced.
+    let flush_directory = |()| File::open(path.parent().unwrap_or(path))?.sync_all();
     if let Ok(file) = File::options().write(true).open(path)
         && file.write_all_at(&TORN, MAGIC.len() as u64).is_ok()
     {
-        return file.sync_data();
+        return file.sync_data().and_then(flush_directory);
     }
-    let removed = fs::remove_file(path).and_then(|()| File::open(path.parent().unwrap_or(path))?.sync_all());
+    let removed = fs::remove_file(path).and_then(flush_directory);
     removed.or_else(|error| match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Ok(()),
         _ => Err(error),
