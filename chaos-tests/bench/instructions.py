@@ -7,6 +7,8 @@ Scenarios:
     key imported dialect      llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect
     short page                `upstream` and `allow` in edition 2, with a token; the same with `Origin` and `Referer` to translate
     tool toolplain            a tool call of 1 KiB through mode MCP, and through a plain Service
+    paced pacedplain          a stream of 24 events that arrive one by one, through mode LLM with a Budget, and through a plain Service
+    prompt promptplain        a prompt of 2 MiB through the same two; use few --requests
 
 The count hardly varies from run to run, so that it shows a change of a per cent, which no time on a shared machine does. It is the
 worker's, and leaves out the kernel and the other threads, whose work goes with the time. So does the flushing of records: with
@@ -17,6 +19,7 @@ They must be built without `-C target-cpu`, as valgrind doesn't know all instruc
 are otherwise off, except in `defaults`. VALGRIND_OPTS passes options such as --cache-sim=yes.
 """
 import argparse
+import http.client
 import json
 import os
 import re
@@ -29,12 +32,13 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from io import BufferedIOBase
 from pathlib import Path
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
 import stages  # noqa: E402
-from upstream import BODY, CHAT, LARGE, MESSAGE  # noqa: E402
+from upstream import BODY, CHAT, LARGE, MESSAGE, PACED  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 
@@ -50,10 +54,10 @@ class Scenario(NamedTuple):
     is_limited: bool = False  # most responses have status 429
 
 
-def chat(setup: str) -> Scenario:
-    prompt = json.dumps({"model": "fast", "max_tokens": 256, "messages": [{"role": "user", "content": "word " * 200}]})
-    choices = CHAT[CHAT.index(b'"choices"'):]
-    return Scenario(setup, "ai.bench.local", "/v1/chat/completions", ("Content-Type: application/json",), prompt.encode(), choices)
+def chat(setup: str, service: str = "ai", text: str = "word " * 200, **members: object) -> Scenario:
+    prompt = json.dumps({"model": "fast", "max_tokens": 256, "messages": [{"role": "user", "content": text}], **members})
+    expected = b"data: [DONE]" if members.get("stream") else CHAT[CHAT.index(b'"choices"'):]
+    return Scenario(setup, f"{service}.bench.local", "/v1/chat/completions", ("Content-Type: application/json",), prompt.encode(), expected)
 
 
 def tool_call(service: str) -> Scenario:
@@ -67,6 +71,7 @@ def tool_call(service: str) -> Scenario:
 
 
 USUAL_HEADERS = Scenario("h1").headers
+LONG_PROMPT = "word " * (2**21 // 5)
 SCENARIOS = {
     **{name: Scenario(name) for name in ("h1", "tls", "short", "defaults", "luahdr")},
     **{name: Scenario(name, headers=(), is_http2=True) for name in ("h2", "h2up")},
@@ -80,6 +85,10 @@ SCENARIOS = {
     "rldeny": Scenario("rldeny", headers=(*USUAL_HEADERS, "X-Api-Key: client-0"), is_limited=True),
     "tool": tool_call("few"),
     "toolplain": tool_call("plain"),
+    "paced": chat("turn", text=PACED, stream=True),
+    "pacedplain": chat("turn", "plain", PACED, stream=True),
+    "prompt": chat("llm", text=LONG_PROMPT),
+    "promptplain": chat("llm", "plain", LONG_PROMPT),
 }
 DEFAULT = ["h1", "tls", "h2", "h2up", "grpc", "token", "short", "hosts", "llm"]
 
@@ -156,6 +165,19 @@ def connect(node: Node, is_tls: bool) -> socket.socket:
     return context.wrap_socket(stream, server_hostname="bench.local")
 
 
+def read_body(reader: BufferedIOBase) -> bytes:
+    """Reads what follows a status line."""
+    if length := http.client.parse_headers(reader)["content-length"]:
+        return reader.read(int(length))
+
+    body = b""
+    while size := int(reader.readline(), 16):
+        body += reader.read(size)
+        reader.readline()
+    reader.readline()
+    return body
+
+
 def send_http1(node: Node, scenario: Scenario, count: int) -> None:
     headers = list(scenario.headers)
     if scenario.body:
@@ -170,11 +192,7 @@ def send_http1(node: Node, scenario: Scenario, count: int) -> None:
             stream.sendall(head.encode() + scenario.body)
 
             status = reader.readline()
-            length = 0
-            while line := reader.readline().strip():
-                if line.lower().startswith(b"content-length:"):
-                    length = int(line.split(b":")[1])
-            body = reader.read(length)
+            body = read_body(reader)
             is_rejected = scenario.is_limited and b" 429 " in status
             assert is_rejected or (b" 200 " in status and scenario.expected in body), (status, body[:200])
 
@@ -212,7 +230,7 @@ def main() -> None:
     for name in options.scenarios:
         with started(SCENARIOS[name].setup) as node:
             profiles = measure(node, SCENARIOS[name], options.requests)
-            print(f"{name:9} {instructions(profiles[0]) / options.requests:9.0f} instructions for each request", flush=True)
+            print(f"{name:11} {instructions(profiles[0]) / options.requests:9.0f} instructions for each request", flush=True)
             if options.stages:
                 print(f"\n{stages.table(profiles[0], options.requests)}\n", flush=True)
             if options.keep:
