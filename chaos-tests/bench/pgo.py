@@ -76,6 +76,9 @@ COMPARED = {
     "HTTP/1.1, a token and three rules": Load("token", path="/api/b/1024"),
     "HTTP/2 over TLS to HTTP/2": Load("h2up", 4, 64, True),
     "gRPC": Load("grpc", 4, 64, path="/bench.Echo/Call", body=MESSAGE, headers=GRPC),
+    "A chat of 1 KiB": chat(32),
+    "A paced turn": agent_turn("turn", "fast"),
+    "A tool call": mcp("few", "tools/call", 0.5, name="few-tool_0", arguments={"owner": "example-org", "body": "It hasn't arrived. " * 40}),
 }
 # The compiler optimises for size what the training never runs, so this also has a little of the less common paths.
 TRAINED = [
@@ -102,16 +105,15 @@ TRAINED = [
     Load("smoothdeny", headers=("x-api-key: client",), share=0.5),
     Load("cache", share=0.25),
     Load("luahdr", share=0.25),
-    chat(32),
     chat(4, share=0.25, stream=True),
     chat(4, 10, share=0.1, stream=True, stream_options={"include_usage": True}),
     chat(4, turns=100, share=0.02, stream=True),
     chat(1, turns=2000, share=0.001),
     chat(32)._replace(scenario="turn"),
     chat(32)._replace(scenario="turntls", is_tls=True),
-    *(agent_turn(scenario, model) for scenario in ("turn", "turntls") for model in ("fast", "translated")),
+    agent_turn("turn", "translated"),
+    *(agent_turn("turntls", model) for model in ("fast", "translated")),
     *(agent_turn(scenario, "fast", "plain") for scenario in ("turn", "turntls")),
-    mcp("few", "tools/call", 0.5, name="few-tool_0", arguments={"owner": "example-org", "body": "It hasn't arrived. " * 40}),
     mcp("many", "tools/list", 0.05),
 ]
 # These nodes write access records while they are trained.
@@ -247,7 +249,7 @@ def compare(options, upstream):
         print(f"| {title} | {median(guided):.1f} µs | {median(plain):.1f} µs | {medians[-1]:.2f} ({min(ratios):.2f}–{max(ratios):.2f}) |", flush=True)
     mean = geometric_mean(medians)
     print(f"\nThe profile-guided node uses {abs(1 - mean) * 100:.1f} % {'less' if mean <= 1 else 'more'} CPU than the plain one.")
-    print(f"That is the geometric mean of the rows. Each is the median of {options.rounds} rounds of {options.requests:,} requests, kernel included.")
+    print(f"That is the geometric mean of the rows. Each is the median of {options.rounds} rounds of up to {options.requests:,} requests, kernel included.")
 
 
 def positive(text):
