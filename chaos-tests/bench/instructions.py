@@ -136,6 +136,9 @@ def started(setup: str) -> Iterator[Node]:
                     sys.exit(f"the node did not start for {setup}:\n{log.read_text()[-4000:]}")
                 time.sleep(0.2)
             yield Node(node.pid, Path(directory), *ports)
+        except (AssertionError, OSError):
+            print(f"the node's exit status: {node.poll()}; its log:\n{log.read_text()[-4000:]}", file=sys.stderr)
+            raise
         finally:
             node.kill()
             node.wait()
