@@ -182,6 +182,8 @@ pub struct SessionEntry {
     pub policies: Vec<Arc<Policy>>,
     /// What its policies and its User's read of the context.
     pub reads: Reads,
+    /// The log index of the last change of a Budget when it was compiled. Older routes may lack the Budget that came with it.
+    pub budgets_index: u64,
     /// Whether it was asked for since eviction last looked at it.
     pub(crate) was_hit: AtomicBool,
 }

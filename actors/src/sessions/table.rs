@@ -268,6 +268,7 @@ impl Table {
             policies: collected.policies,
             was_hit: AtomicBool::new(false),
             reads,
+            budgets_index: state.changed_index(Kind::Budget),
             user,
         }))
     }

@@ -175,6 +175,7 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing
         task: Some(Box::new(task)),
         policies: parent.policies.clone(),
         reads: parent.reads,
+        budgets_index: parent.budgets_index,
         was_hit: false.into(),
     }))
 }

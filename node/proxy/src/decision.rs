@@ -3,6 +3,7 @@
 pub(crate) mod anonymous;
 pub(crate) mod approval;
 pub mod authorize;
+pub(crate) mod budgets;
 pub(crate) mod candidates;
 pub mod configure;
 pub mod context;

@@ -25,7 +25,7 @@ use super::{
     decision::{
         anonymous,
         approval::{self, Progress},
-        authorize, configure,
+        authorize, budgets, configure,
         context::RequestContext,
         destination::Transfer,
         in_flight, marks, openapi, shadow,
@@ -297,7 +297,11 @@ async fn run(
         Continue(route) => route,
         Break(response) => return Ok(response),
     };
-    let cx = RouteContext { proxy, route, routes };
+    let caught_up = match budgets::missing_index(exchange, route, routes) {
+        Some(index) => Some(Box::pin(budgets::catch_up(proxy, routes, index)).await?),
+        None => None,
+    };
+    let cx = RouteContext { proxy, route, routes: caught_up.as_ref().unwrap_or(routes) };
     if exchange.request.wants_upgrade
         && let Some(response) = protocol::upgrade_early(cx, exchange)?
     {

@@ -105,6 +105,26 @@ spec:
 }
 
 #[tokio::test]
+async fn a_lagging_node_charges_a_new_key_to_the_budget_that_came_with_it() {
+    let gateway = Gateway::three().await;
+    gateway.apply(&[gateway.service("ai", json!({}))]).await;
+    let lagging = if gateway.leader().await == 1 { 2 } else { 1 };
+    let process = gateway.nodes[lagging].process();
+    // The first Budget has the cluster ask every node for its version.
+    gateway.apply(&[monthly("other", json!({ "for": { "user": "ann" }, "total": 1 }))]).await;
+
+    process.send("STOP").await;
+    gateway.api.apply(&[monthly("new", json!({ "for": { "user": "new" }, "total": 1 }))]).await;
+    let token = gateway.api.caller("new").await;
+    // The call waits in the node's socket, beside the entries that the node lacks.
+    let waiting = gateway.open(&call().by(&token).on(lagging)).await;
+    process.send("CONT").await;
+
+    assert_eq!(waiting.finish().await.status, 200);
+    until("the charge", async || (spent(&gateway, "new").await == "0.0006").then_some(())).await;
+}
+
+#[tokio::test]
 async fn a_new_amount_or_exception_keeps_the_count() {
     let team =
         |more| monthly("team", with(json!({ "for": { "group": "red" }, "total": 0.003, "perUser": 0.0012 }), more));
