@@ -121,11 +121,16 @@ pub fn assumed(parent: &Arc<SessionEntry>, name: &str) -> Option<Arc<SessionEntr
         status: Some(status),
         ..Session::default()
     });
-    entry(parent, &object, Standing::Good)
+    entry(parent, &object, Standing::Good, parent.budgets_index)
 }
 
 /// The entry of the task `object`, whose `actor` counts as good if it has none. `None` if the chain would be too long.
-pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing) -> Option<Arc<SessionEntry>> {
+pub(super) fn entry(
+    parent: &Arc<SessionEntry>,
+    object: &Object,
+    actor: Standing,
+    budgets_index: u64,
+) -> Option<Arc<SessionEntry>> {
     let Object::Session(Session { spec: Some(spec), status: Some(status), .. }) = object else { return None };
     let grant = status.task.as_ref().filter(|_| parent.tasks().len() < DEPTH_MAX)?;
     let (uid, expires_unix) = (Uuid::parse_str(object.uid()).ok()?.as_u128(), spec.expires_at?.seconds);
@@ -175,7 +180,7 @@ pub(super) fn entry(parent: &Arc<SessionEntry>, object: &Object, actor: Standing
         task: Some(Box::new(task)),
         policies: parent.policies.clone(),
         reads: parent.reads,
-        budgets_index: parent.budgets_index,
+        budgets_index,
         was_hit: false.into(),
     }))
 }
@@ -226,8 +231,8 @@ mod tests {
     fn tasks_share_their_roots_session_and_show_rules_their_own_limits_and_marks() {
         let stored = Arc::new(Stored { object: root_with(None, "of-root"), sealed: None, created_index: 1 });
         let root = Arc::new(SessionEntry { session: Resource::new(stored.clone()), ..gate::tests::session() });
-        let outer = entry(&root, &object(2, status_with(Some("outer"), "of-outer")), Standing::Good).unwrap();
-        let inner = entry(&outer, &object(3, status_with(Some("inner"), "unused")), Standing::Good).unwrap();
+        let outer = entry(&root, &object(2, status_with(Some("outer"), "of-outer")), Standing::Good, 0).unwrap();
+        let inner = entry(&outer, &object(3, status_with(Some("inner"), "unused")), Standing::Good, 0).unwrap();
         for task in [&outer, &inner] {
             assert!(Arc::ptr_eq(task.session.stored(), &stored));
             assert_eq!(task.marks()[0].mark, "of-outer");

@@ -105,23 +105,31 @@ spec:
 }
 
 #[tokio::test]
-async fn a_lagging_node_charges_a_new_key_to_the_budget_that_came_with_it() {
+async fn a_lagging_node_charges_a_new_key_or_task_to_a_budget_that_was_made_before() {
     let gateway = Gateway::three().await;
     gateway.apply(&[gateway.service("ai", json!({}))]).await;
     let lagging = if gateway.leader().await == 1 { 2 } else { 1 };
     let process = gateway.nodes[lagging].process();
-    // The first Budget has the cluster ask every node for its version.
-    gateway.apply(&[monthly("other", json!({ "for": { "user": "ann" }, "total": 1 }))]).await;
+    // A first use of a feature may ask every node for its version, which a stopped one would not answer.
+    gateway.api.task(&gateway.ann, json!({})).await;
+    gateway.apply(&[monthly("other", json!({ "for": { "user": "root" }, "total": 1 }))]).await;
+    // The task's parent is cached there, without a Budget.
+    assert_eq!(gateway.ask(&call().on(lagging)).await.status, 200);
 
     process.send("STOP").await;
-    gateway.api.apply(&[monthly("new", json!({ "for": { "user": "new" }, "total": 1 }))]).await;
-    let token = gateway.api.caller("new").await;
-    // The call waits in the node's socket, beside the entries that the node lacks.
-    let waiting = gateway.open(&call().by(&token).on(lagging)).await;
+    let budgets = ["ann", "new"].map(|user| monthly(user, json!({ "for": { "user": user }, "total": 1 })));
+    gateway.api.apply(&budgets).await;
+    let key = gateway.api.caller("new").await;
+    let task = gateway.api.task(&gateway.ann, json!({})).await;
+    // The calls wait in the node's sockets, beside the entries that it lacks.
+    let of_key = gateway.open(&call().by(&key).on(lagging)).await;
+    let of_task = gateway.open(&call().by(&task.token).on(lagging)).await;
     process.send("CONT").await;
 
-    assert_eq!(waiting.finish().await.status, 200);
-    until("the charge", async || (spent(&gateway, "new").await == "0.0006").then_some(())).await;
+    for (waiting, user) in [(of_key, "new"), (of_task, "ann")] {
+        assert_eq!(waiting.finish().await.status, 200);
+        until(&format!("the charge of {user}"), async || (spent(&gateway, user).await == "0.0006").then_some(())).await;
+    }
 }
 
 #[tokio::test]
