@@ -55,6 +55,9 @@ impl Sweep<'_> {
     async fn run(mut self) -> Result<bool, stored::Error> {
         let records = &self.proxy.records;
         let state = records.replica.state();
+        // Older routes may lack a provider, which would count as gone until the next sweep.
+        self.proxy.views.routes.reached(state.index()).await;
+
         for name in state.key_names(STORED) {
             tokio::task::coop::consume_budget().await;
             if let Some(write) = self.visit(&State::clone(&state), name).await {

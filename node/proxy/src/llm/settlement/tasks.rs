@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use octelium_actors::stored::Pending;
+use octelium_actors::stored::{Pending, RecordKind};
 use octelium_api::{Kind, Object};
 use octelium_consensus::{Change, State, state::keyspace::PENDING_BATCHES};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
@@ -67,8 +67,11 @@ impl Tasks {
     }
 
     fn follow_key(&mut self, state: &State, change: Change<'_>) {
+        let has_no_owner = |name| RecordKind::parse(name).is_some_and(|(_, owner, _)| sweep::is_deleted(state, owner));
         match change {
             Change::KeyPut { name, .. } if name.starts_with(PENDING_BATCHES) => self.start_or_wake(state, name),
+            // A User that comes and goes between two looks is in neither state.
+            Change::KeyPut { name, .. } if has_no_owner(name) => self.sweeper.notify_one(),
             Change::KeyDeleted { name } => {
                 let Some(poller) = self.pollers.remove(name) else { return };
                 poller.notify_one();
