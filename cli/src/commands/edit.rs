@@ -35,6 +35,8 @@ use crate::{
 
 /// For this time after the editor is closed, an interrupt is still attributed to the editor.
 const INTERRUPTS_OVER: Duration = Duration::from_millis(20);
+/// How often an update is sent while only the resource's status changes.
+const ATTEMPTS_MAX: usize = 8;
 
 /// What to edit.
 #[derive(Debug, clap::Args)]
@@ -147,16 +149,36 @@ fn read(body: &str, before: &Object) -> Result<Document, Vec<text::Error>> {
 
 /// Updates the resource if it hasn't changed since it was shown.
 async fn apply(cluster: &mut Cluster, before: &Object, after: &Document) -> anyhow::Result<ApplyResponse> {
-    let mut expected_version = before.resource_version().to_owned();
     // Each replica that comes or goes gives its Service a new version, as each use does a Credential. That is no conflict.
     let has_replicas =
         matches!(before, Object::Service(service) if !octelium_api::container::statuses(service).is_empty());
-    if has_replicas || before.kind() == Kind::Credential {
-        let now = cluster.core(async |core| kinds::get(core, before.kind(), before.name()).await).await?;
-        if now.uid() == before.uid() && portable::object(&now) == portable::object(before) {
-            now.resource_version().clone_into(&mut expected_version);
+    let mut version = before.resource_version().to_owned();
+    let mut attempts = 1;
+    loop {
+        let conflict = match put(cluster, before, after, version.clone()).await {
+            Err(error) if exit::of(&error) == Exit::Conflict => error,
+            other => return other,
+        };
+        if attempts == ATTEMPTS_MAX || !(has_replicas || before.kind() == Kind::Credential) {
+            return Err(conflict);
         }
+
+        let now = cluster.core(async |core| kinds::get(core, before.kind(), before.name()).await).await?;
+        let is_same_but_for_status = now.uid() == before.uid() && portable::object(&now) == portable::object(before);
+        if !is_same_but_for_status || now.resource_version() == version {
+            return Err(conflict);
+        }
+        now.resource_version().clone_into(&mut version);
+        attempts += 1;
     }
+}
+
+async fn put(
+    cluster: &mut Cluster,
+    before: &Object,
+    after: &Document,
+    expected_version: String,
+) -> anyhow::Result<ApplyResponse> {
     let change = Change {
         kind: before.kind().name().to_owned(),
         change: Some(change::Change::Put(after.object.encode())),
