@@ -25,7 +25,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use octelium_actors::{Views, rehearsal::Reader, supervisor::Restarts};
+use octelium_actors::{Views, rehearsal::Reader, supervisor::Restarts, view::Published};
 use octelium_api::meta::ObjectReference;
 pub use octelium_consensus::question;
 use octelium_consensus::{
@@ -276,6 +276,11 @@ impl Control {
     /// Sets where this node's recent access records are. They begin when it starts to serve, since rates count from then.
     pub fn set_recent_records(&self, source: impl access_log::Source + 'static) {
         self.inner.recent.set(Box::new(source)).ok(); // once is enough
+    }
+
+    /// Makes each change of the ClusterConfig wait for `index`, so that the next request is recorded by its settings.
+    pub fn set_telemetry_index(&self, index: Arc<Published>) {
+        self.inner.store.telemetry_index.set(index).ok(); // once is enough
     }
 
     /// Asks all nodes, this one included. Returns the ID and the outcome of each.

@@ -125,6 +125,7 @@ pub(crate) async fn start(
     };
     let exporter = Exporter::start(config, sources.clone(), sealing.clone(), tasks.monitor.clone());
     let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
+    control.set_telemetry_index(exporter.index.clone());
     audit::add_alarm(control, &sources);
     tasks.restarting("audit", (control.clone(), sources.clone()), |(control, sources)| audit::send(control, sources));
     let parts = worker_parts(config, claimed, plane, &sources, ring.clone(), pool, shutdown.0.clone());

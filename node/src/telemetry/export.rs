@@ -14,6 +14,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use octelium_actors::view::Published;
 use octelium_api::{Kind, Object, core::cluster_config::spec};
 use octelium_consensus::{SealingKey, State, spawn::spawn_local};
 use octelium_proxy::{
@@ -44,6 +45,8 @@ const NICENESS: i32 = 5;
 
 /// The exporter's thread. It also ends when this is dropped.
 pub struct Exporter {
+    /// The log index of the settings that workers use.
+    pub index: Arc<Published>,
     stop: oneshot::Sender<()>,
     ended: oneshot::Receiver<()>,
 }
@@ -62,6 +65,8 @@ impl Exporter {
         let (stop, stopped) = oneshot::channel();
         let ((ready, is_ready), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let config = config.clone();
+        let index = Arc::<Published>::default();
+        let own_index = index.clone();
         own::export_to(&sources.telemetry);
         thread::Builder::new().name(own::EXPORTER_THREAD.into()).spawn(move || {
             octelium_platform::lower_thread_priority(NICENESS);
@@ -79,6 +84,7 @@ impl Exporter {
                 sources,
                 client,
                 monitor,
+                index: own_index,
                 finishing: watch::Sender::new(false),
                 started: Now::read().time,
                 running: Vec::new(),
@@ -87,7 +93,7 @@ impl Exporter {
             end.send(()).ok(); // nobody waits if the node was dropped
         })?;
         is_ready.await.map_err(io::Error::other)??;
-        Ok(Self { stop, ended })
+        Ok(Self { index, stop, ended })
     }
 
     /// Exports what is queued, and the last values of the metrics. The workers have ended before.
@@ -104,6 +110,7 @@ struct Exports {
     sources: Sources,
     client: Rc<Client>,
     monitor: Monitor,
+    index: Arc<Published>,
     finishing: watch::Sender<bool>,
     started: SystemTime,
     running: Vec<Export>,
@@ -142,8 +149,11 @@ impl Exports {
 
     async fn follow(this: &RefCell<Self>, ready: Option<oneshot::Sender<io::Result<()>>>) {
         let mut states = this.borrow().sources.replica.watch();
-        let mut applied = spec_of(&states.borrow_and_update()).cloned();
+        let state = states.borrow_and_update().clone();
+        let mut applied = spec_of(&state).cloned();
         let mut interval = this.borrow_mut().apply(applied.clone());
+        this.borrow().index.advance(state.index());
+        drop(state);
         if let Some(ready) = ready {
             ready.send(Ok(())).ok(); // the start may have been interrupted
         }
@@ -156,6 +166,7 @@ impl Exports {
                         applied = spec_of(&state).cloned();
                         interval = this.borrow_mut().apply(applied.clone());
                     }
+                    this.borrow().index.advance(state.index());
                 }
                 () = sleep_until(collected + interval) => {
                     collected = Instant::now();

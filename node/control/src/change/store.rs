@@ -2,11 +2,14 @@
 //!
 //! What every change awaits is boxed, so that the compiler proves only once that it is `Send`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
-use octelium_actors::Views;
-use octelium_api::{Object, level::Level, status};
+use octelium_actors::{Views, view::Published};
+use octelium_api::{Kind, Object, level::Level, status};
 use octelium_consensus::{
     Command, Erased, Outcome, Replica, SealingKey, State, Write, spawn::spawn_blocking, state::keyspace,
 };
@@ -33,6 +36,8 @@ pub const KEPT_WRITES_MAX: usize = 5_000;
 pub struct Store {
     pub replica: Replica,
     pub views: Box<Erased<Views>>,
+    /// The log index of the telemetry settings that workers use, once the node exports.
+    pub telemetry_index: OnceLock<Arc<Published>>,
     pub sealing: Arc<SealingKey>,
     pub domain: Arc<str>,
     pub counted: Counted,
@@ -94,6 +99,7 @@ impl Store {
             counted: Counted::new(clock, &replica.state(), &sealing, age.unwrap_or_default()),
             replica,
             views: Box::new(Box::new(views)),
+            telemetry_index: OnceLock::new(),
             sealing,
             domain: domain.into(),
             container_runtime,
@@ -354,15 +360,18 @@ impl Store {
         })
     }
 
-    /// Waits until requests are decided by the state at `index`.
+    /// Waits until requests are decided and recorded by the state at `index`.
     fn visible(&self, index: u64) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if index > 0
-                && timeout(VIEWS_WITHIN, self.views.reached(index))
-                    .instrument(info_span!("reconcile views"))
-                    .await
-                    .is_err()
-            {
+            let reached = async {
+                self.views.reached(index).await;
+                // The exporter has a low priority, so only a change of its settings waits for it.
+                let settings_index = self.state().changed_index(Kind::ClusterConfig);
+                if let Some(telemetry) = self.telemetry_index.get().filter(|_| settings_index >= index) {
+                    telemetry.reached(index).await;
+                }
+            };
+            if index > 0 && timeout(VIEWS_WITHIN, reached).instrument(info_span!("reconcile views")).await.is_err() {
                 tracing::warn!(index, "this node is slow to load the latest changes; the change is done nevertheless");
             }
         })
