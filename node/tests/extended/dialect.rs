@@ -1,4 +1,4 @@
-//! Holds `api/llm/src/dialect/litellm.txt` to the names that the installed LiteLLM has.
+//! Holds `api/formats/llm/src/dialect/litellm.txt` to the names that the installed LiteLLM has.
 
 use std::process::Command;
 

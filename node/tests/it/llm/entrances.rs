@@ -158,7 +158,7 @@ fn the_table_has_every_entrance_and_every_control() {
     let pipeline = read("node/proxy/src/pipeline.rs");
     let entrances = [
         variants(STAGES, "Origin"),
-        variants("api/llm/src/endpoint.rs", "Endpoint"),
+        variants("api/formats/llm/src/endpoint.rs", "Endpoint"),
         pipeline.split("fn of_").skip(1).map(|rest| format!("pipeline::of_{}", identifier(rest))).collect(),
     ];
     let controls =

@@ -21,7 +21,7 @@ const FORMATS: [&str; 9] = ["wav", "aiff", "mp3", "adts", "flac", "ogg", "webm",
 
 /// A second of silence, as FFmpeg encodes it.
 fn second(format: &str) -> Vec<u8> {
-    fs::read(format!("{}/../../chaos-tests/fuzz/seeds/llm/audio-{format}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    fs::read(format!("{}/../../../chaos-tests/fuzz/seeds/llm/audio-{format}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
 /// Its header says that it has one second.

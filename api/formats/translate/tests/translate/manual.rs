@@ -139,7 +139,7 @@ fn functions(name: &str, strict: bool) -> [Value; 3] {
 
 #[test]
 fn the_table_says_what_each_pairing_carries() {
-    let page = include_str!("../../../../docs/src/translation.md");
+    let page = include_str!("../../../../../docs/src/translation.md");
     let rows: Vec<_> = page
         .lines()
         .skip_while(|line| !line.starts_with("| Feature"))

@@ -1,6 +1,6 @@
 //! Ollama's requests and responses. The inputs are the seeds of its fuzz target.
 
-#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/ollama.rs"]
+#[path = "../../../../../chaos-tests/fuzz/fuzz_targets/shared/ollama.rs"]
 mod properties;
 
 use std::{fs, time::Duration};
@@ -14,7 +14,7 @@ use proptest::{
 use serde_json::{Value, json};
 
 fn seed(name: &str) -> Vec<u8> {
-    fs::read(format!("{}/../../chaos-tests/fuzz/seeds/ollama/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    fs::read(format!("{}/../../../chaos-tests/fuzz/seeds/ollama/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
 fn standard(route: Route, body: &[u8]) -> Result<Value, String> {

@@ -4,5 +4,5 @@
 
 mod gateway;
 mod public;
-#[path = "../../../../.ci/skip.rs"]
+#[path = "../../../../../.ci/skip.rs"]
 mod skip;

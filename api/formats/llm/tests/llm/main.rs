@@ -17,7 +17,7 @@ mod overrides;
 mod own_prices;
 mod prices;
 mod prompts;
-#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/llm.rs"]
+#[path = "../../../../../chaos-tests/fuzz/fuzz_targets/shared/llm.rs"]
 mod properties;
 mod references;
 mod rewrites;

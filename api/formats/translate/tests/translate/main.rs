@@ -14,7 +14,7 @@ mod golden;
 mod manual;
 mod media;
 mod ollama;
-#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/translate.rs"]
+#[path = "../../../../../chaos-tests/fuzz/fuzz_targets/shared/translate.rs"]
 mod properties;
 mod providers_members;
 mod random;

@@ -63,12 +63,12 @@ fn the_manual_has_the_hits_and_false_alarms_of_the_sample() {
             }
         }
     }
-    let figures = include_str!("../../../../docs/src/developing.md").replace('\n', " ");
+    let figures = include_str!("../../../../../docs/src/developing.md").replace('\n', " ");
     for figure in [format!(" {hits} of {} ", hits + misses), format!(" {alarms} false alarms in {} ", alarms + clean)] {
         assert!(figures.contains(&figure), "{figure}");
     }
 
-    let manual = include_str!("../../../../docs/src/guards.md");
+    let manual = include_str!("../../../../../docs/src/guards.md");
     for name in octelium_guard::secret_names() {
         assert!(manual.contains(&format!("`{name}`")) && lines().iter().any(|line| line.0 == name), "{name}");
     }

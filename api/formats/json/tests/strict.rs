@@ -1,4 +1,4 @@
-//! The strict check, against `serde_json`. The reader and the editor are tested in `api/llm`, with the properties of its fuzz targets.
+//! The strict check, against `serde_json`. The reader and the editor are tested in `api/formats/llm`, with the properties of its fuzz targets.
 
 use octelium_json::strict::{Counts, Error, check};
 use proptest::{

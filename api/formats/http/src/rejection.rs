@@ -298,7 +298,8 @@ mod tests {
 
     #[test]
     fn every_code_has_a_paragraph_in_the_docs() {
-        let docs = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/src/errors.md")).unwrap();
+        let docs =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/errors.md")).unwrap();
         for code in Code::ALL {
             assert!(docs.contains(&format!("## {}", code.text())), "{} is not explained", code.text());
         }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 pub use crate::properties::*;
 
 pub const CALLERS: [&str; 3] = [CHAT, RESPONSES, MESSAGES];
-pub const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chaos-tests/fuzz/seeds/translate");
+pub const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../chaos-tests/fuzz/seeds/translate");
 
 pub fn seed(name: &str) -> Vec<u8> {
     fs::read(format!("{SEEDS}/{name}")).unwrap()

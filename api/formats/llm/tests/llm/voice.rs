@@ -2,7 +2,7 @@
 
 mod bills;
 mod messages;
-#[path = "../../../../chaos-tests/fuzz/fuzz_targets/shared/voice.rs"]
+#[path = "../../../../../chaos-tests/fuzz/fuzz_targets/shared/voice.rs"]
 mod properties;
 
 use octelium_llm::Protocol;
@@ -10,9 +10,9 @@ use proptest::{collection::vec, prelude::*, sample::Index};
 
 use crate::support::seeded;
 
-const SPEECH: &str = include_str!("../../../../chaos-tests/fuzz/seeds/voice_openai/speech");
-const BY_TIME: &str = include_str!("../../../../chaos-tests/fuzz/seeds/voice_openai/by-time");
-const TOOLS: &str = include_str!("../../../../chaos-tests/fuzz/seeds/voice_gemini/tools");
+const SPEECH: &str = include_str!("../../../../../chaos-tests/fuzz/seeds/voice_openai/speech");
+const BY_TIME: &str = include_str!("../../../../../chaos-tests/fuzz/seeds/voice_openai/by-time");
+const TOOLS: &str = include_str!("../../../../../chaos-tests/fuzz/seeds/voice_gemini/tools");
 
 proptest! {
     #![proptest_config(seeded(200))]

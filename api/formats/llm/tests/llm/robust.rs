@@ -7,7 +7,7 @@ use proptest::{collection::vec, prelude::*, sample::Index};
 use crate::{properties, support::seeded};
 
 static SEEDS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
-    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../chaos-tests/fuzz/seeds/llm")).unwrap();
+    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../chaos-tests/fuzz/seeds/llm")).unwrap();
     let mut seeds: Vec<_> = files.map(|file| fs::read(file.unwrap().path()).unwrap()).collect();
     seeds.sort();
     seeds
