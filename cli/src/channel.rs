@@ -5,7 +5,10 @@ use std::{io, path::Path, sync::Arc, time::Duration};
 use anyhow::{Context, bail};
 use hyper_util::rt::TokioIo;
 use octelium_api::text;
-use octelium_tunnel::proxy::{Proxy, Traffic};
+use octelium_tunnel::{
+    proxy::{Proxy, Traffic},
+    tls::{client_builder, provider},
+};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -235,13 +238,10 @@ fn explain(error: &io::Error, host: &str) -> String {
 fn client_config(settings: &Settings) -> anyhow::Result<ClientConfig> {
     if settings.insecure {
         output::warning("OCTELIUM_INSECURE_TLS: the server's certificate is not checked; anybody could be answering");
-        let verifier = Arc::new(AcceptAny(Arc::new(rustls::crypto::aws_lc_rs::default_provider())));
-        return Ok(ClientConfig::builder()
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
-            .with_no_client_auth());
+        let verifier = Arc::new(AcceptAny(provider()));
+        return Ok(client_builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth());
     }
-    Ok(ClientConfig::builder().with_root_certificates(roots(settings)?).with_no_client_auth())
+    Ok(client_builder().with_root_certificates(roots(settings)?).with_no_client_auth())
 }
 
 /// TLS to the cluster's Services, which may have a public CA's certificates where the API doesn't.
@@ -254,7 +254,7 @@ pub fn for_services(settings: &Settings) -> anyhow::Result<TlsConnector> {
     }
     let mut roots = roots(settings)?;
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+    Ok(Arc::new(client_builder().with_root_certificates(roots).with_no_client_auth()).into())
 }
 
 /// Fails if the API would present the PEM `chain`, and this program would then reject it.
@@ -269,7 +269,7 @@ pub fn check_future_chain(settings: &Settings, chain: &str) -> anyhow::Result<()
     };
     let is_checked = !settings.insecure && settings.proxy_socket.is_none();
     let Some(leaf) = chain.iter().find(is_for_api).filter(|_| is_checked) else { return Ok(()) };
-    let verifier = WebPkiServerVerifier::builder(Arc::new(roots(settings)?)).build()?;
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots(settings)?), provider()).build()?;
     verifier.verify_server_cert(leaf, &chain, &host, &[], UnixTime::now())?;
     Ok(())
 }

@@ -344,14 +344,18 @@ impl Replica {
         }
     }
 
-    /// Raft looks at its clock for heartbeats and elections: a leader without anybody else has neither, and isn't woken for them.
+    /// A leader without anybody else sends no heartbeats, so its timer needn't wake it.
     pub(crate) fn set_ticks(&self) {
         let is_sole = {
             let metrics = self.inner.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.state == ServerState::Leader && metrics.membership_config.nodes().count() == 1
         };
-        self.inner.raft.runtime_config().tick(!is_sole);
+        // Setting it wakes Raft, even if nothing changes.
+        let config = self.inner.raft.runtime_config();
+        if config.is_tick_enabled() == is_sole {
+            config.tick(!is_sole);
+        }
     }
 
     /// The node that leads, as far as this one knows.

@@ -57,7 +57,7 @@ const HEARTBEAT_MS: u64 = 500;
 /// Who hears nothing of the leader for the upper time and a random one between them looks for another. Three heartbeats may be missing until
 /// then: a node that gets little time for a moment, or a packet that is sent again, is no reason for that.
 const ELECTION_MS: (u64, u64) = (700, 1_150);
-/// A follower that has just acknowledged entries needs no heartbeat. Openraft wants this, a heartbeat and a tick to fit into the lower election time.
+/// A follower that has just acknowledged entries needs no heartbeat. Openraft wants this and a heartbeat to fit into the lower election time.
 const HEARTBEAT_SKIPPED_WITHIN_MS: u64 = 90;
 /// So many log entries stay behind a snapshot, for nodes that are a little late.
 const KEEP_ENTRIES: u64 = 1_000;
@@ -237,7 +237,7 @@ impl Replica {
             Ok(raft) => raft,
             Err(error) => {
                 log.thread.ended().await?;
-                return Err(fatal(error));
+                return Err(Error::Failed { reason: error.to_string() });
             }
         };
         known.set(raft.clone()).ok(); // nobody else sets it

@@ -182,9 +182,13 @@ impl Settings {
     pub fn read(path: &Path) -> Result<Self> {
         let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
         let text = text::decode_yaml(bytes).with_context(|| format!("reading {}", path.display()))?;
-        serde_saphyr::from_str(&text).map_err(|error| match text::invisible_in_yaml(&text).next() {
-            Some(unseen) => anyhow!("{}:{unseen} is invisible: delete it", path.display()),
-            None => anyhow!(mistakes::explain(&path.display().to_string(), &text, &error)),
+        // Templates often quote numbers and booleans.
+        let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+        serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
+            match text::invisible_in_yaml(&text).next() {
+                Some(unseen) => anyhow!("{}:{unseen} is invisible: delete it", path.display()),
+                None => anyhow!(mistakes::explain(&path.display().to_string(), &text, &error)),
+            }
         })
     }
 
@@ -403,6 +407,13 @@ mod tests {
             let read = (&*config.domain, config.drain_timeout.as_secs(), config.drain_delay.as_secs());
             assert_eq!(read, ("a.com", 120, 90));
         }
+    }
+
+    #[test]
+    fn a_file_may_quote_numbers_as_templates_do() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), "domain: a.com\nworkers: '3'").unwrap();
+        assert_eq!(Settings::read(file.path()).unwrap().workers, Some(3));
     }
 
     #[test]

@@ -166,7 +166,7 @@ fn packages() -> Vec<Value> {
         serde_json::from_str(&cargo(&["metadata", "--format-version=1", "--no-deps"])).expect("cargo writes JSON");
     let packages = metadata["packages"].as_array().expect("there are packages");
     // These replace dependencies.
-    let patches = ["base2histogram", "chrono-tz", "lru", "no-proofs-macros", "vstd"];
+    let patches = ["lru", "no-proofs-macros", "vstd"];
     packages.iter().filter(|package| patches.iter().all(|name| package["name"] != *name)).cloned().collect()
 }
 

@@ -83,7 +83,9 @@ impl Parsed<'_> {
 /// Parses `source`; macros stay calls.
 pub(crate) fn parse(source: Source<'_>) -> Result<Parsed<'_>, Vec<Error>> {
     scan::check(source.text).map_err(|error| vec![source.error(error.offset, error.message, None)])?;
-    let parser = cel::Env::default().parser().enable_optional_syntax(false);
+    // The scan has bounded the depth. The parser's own limit would refuse expressions that are stored.
+    let depth_max = 2 * scan::HEIGHT_MAX as u16;
+    let parser = cel::Env::default().parser().enable_optional_syntax(false).max_recursion_depth(depth_max);
     // The parser may panic: it also visits what it couldn't parse.
     match catch_unwind(AssertUnwindSafe(|| parser.parse_with_source_info(source.text))) {
         Ok(Ok((root, info))) => Ok(Parsed { root, source, info }),

@@ -8,7 +8,7 @@ pub(crate) const TEXT_BYTES_MAX: usize = 10_000;
 /// The most levels of nested brackets.
 const BRACKETS_MAX: usize = 64;
 /// The greatest height of the syntax tree: operators, selections, calls and brackets above its innermost part.
-const HEIGHT_MAX: u32 = 120;
+pub(crate) const HEIGHT_MAX: u32 = 120;
 
 /// Why a text is refused. `offset` is in bytes.
 #[derive(Debug, PartialEq, Eq)]

@@ -150,8 +150,8 @@ impl<'t> Trees<'t> {
         loop {
             match self.parser.next_event()? {
                 Err(error) => return Some(Err(self.scan_error(&error))),
-                Ok((Event::StreamEnd, _)) => return None,
-                Ok((Event::DocumentStart(..), span)) => {
+                Ok((Event::StreamEnd { .. }, _)) => return None,
+                Ok((Event::DocumentStart { .. }, span)) => {
                     self.documents += 1;
                     if self.documents > self.limits.documents_max {
                         let message = format!("more than {} documents", self.limits.documents_max);
@@ -177,16 +177,17 @@ impl<'t> Trees<'t> {
             };
             let at = mark(&span);
             let (node, anchor, at) = match event {
-                Event::Scalar(text, style, anchor, tag) => {
+                Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                     self.spend(at, 1, text.len())?;
                     // The parser's position of a block is that of its first line that isn't empty.
                     let empty_lines = text.bytes().take_while(|byte| *byte == b'\n').count() as u32;
-                    let first_line = (style == ScalarStyle::Literal).then(|| at.0.saturating_sub(empty_lines));
+                    let first_line =
+                        matches!(style, ScalarStyle::Literal { .. }).then(|| at.0.saturating_sub(empty_lines));
                     let content =
                         content(text, style, tag.as_deref()).map_err(|message| Error::new(tag_mark(&span), message))?;
                     (Rc::new(Node { first_line, ..Node::scalar(at, content) }), anchor, at)
                 }
-                Event::Alias(id) => {
+                Event::Alias { anchor_id: id, .. } => {
                     let Some(node) = anchors.get(&id) else {
                         return Err(Error::new(at, "this alias refers to what it is part of"));
                     };
@@ -195,14 +196,14 @@ impl<'t> Trees<'t> {
                     self.deepen(at, stack.len() + node.levels)?;
                     (node.clone(), 0, at)
                 }
-                Event::SequenceStart(_, anchor, tag) => {
+                Event::SequenceStart { anchor_id: anchor, tag, .. } => {
                     self.spend(at, 1, 0)?;
                     self.deepen(at, stack.len() + 1)?;
                     core_tag(tag.as_deref(), "seq").map_err(|message| Error::new(tag_mark(&span), message))?;
                     stack.push(Frame::List { at, anchor, items: Vec::new() });
                     continue;
                 }
-                Event::MappingStart(_, anchor, tag) => {
+                Event::MappingStart { anchor_id: anchor, tag, .. } => {
                     self.spend(at, 1, 0)?;
                     self.deepen(at, stack.len() + 1)?;
                     core_tag(tag.as_deref(), "map").map_err(|message| Error::new(tag_mark(&span), message))?;
@@ -215,14 +216,14 @@ impl<'t> Trees<'t> {
                     });
                     continue;
                 }
-                Event::SequenceEnd | Event::MappingEnd => match stack.pop() {
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => match stack.pop() {
                     Some(Frame::List { at, anchor, items }) => (Rc::new(Node::list(at, items)), anchor, at),
                     Some(Frame::Mapping { at, anchor, entries, .. }) => {
                         (Rc::new(Node::mapping(at, entries)), anchor, at)
                     }
                     None => return Err(Error::new(at, "a list or mapping ends that did not begin")),
                 },
-                Event::DocumentEnd => return Err(Error::new(at, "the document ends without a value")),
+                Event::DocumentEnd { .. } => return Err(Error::new(at, "the document ends without a value")),
                 _ => continue,
             };
             if anchor > 0 {
@@ -356,7 +357,7 @@ pub(super) fn join(path: &str, name: &str) -> String {
 }
 
 fn content<'t>(text: Cow<'t, str>, style: ScalarStyle, tag: Option<&Tag>) -> Result<Content<'t>, String> {
-    let open = style == ScalarStyle::Plain;
+    let open = matches!(style, ScalarStyle::Plain { .. });
     match tag {
         None if open => Ok(Content::Plain(text)),
         None => Ok(Content::Text(text)),

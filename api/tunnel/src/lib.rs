@@ -15,6 +15,7 @@ mod packet;
 pub mod proxy;
 mod stack;
 mod stream;
+pub mod tls;
 mod tunnel;
 mod wireguard;
 

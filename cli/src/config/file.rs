@@ -51,7 +51,9 @@ fn parse(text: &str) -> Result<Document, String> {
     if text.lines().all(|line| line.trim().is_empty() || is_comment(line)) {
         return Ok(Document::default());
     }
-    serde_saphyr::from_str(text).map_err(|error| match cause(text) {
+    // Templates often quote numbers and booleans.
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| match cause(text) {
         Some(cause) => format!("{cause}\n{error}"),
         None => error.to_string(),
     })

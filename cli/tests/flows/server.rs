@@ -24,6 +24,7 @@ use octelium_api::{
     meta,
     user::main_service_server::MainServiceServer as UserServer,
 };
+use octelium_tunnel::tls::server_builder;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use tempfile::TempDir;
 use tokio::{
@@ -104,10 +105,8 @@ impl Server {
         let certified = rcgen::generate_simple_self_signed([format!("octelium-api.{DOMAIN}")]).unwrap();
         fs::write(home.path().join("ca.pem"), certified.cert.pem()).unwrap();
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
-        let mut tls = rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![certified.cert.der().clone()], key)
-            .unwrap();
+        let mut tls =
+            server_builder().with_no_client_auth().with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
         tls.alpn_protocols = vec![b"h2".to_vec()];
 
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

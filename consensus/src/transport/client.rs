@@ -16,7 +16,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::TypeConfigExt,
@@ -48,7 +48,7 @@ const PARTS_WAITING: usize = 4;
 /// Batches would save a smaller group too little to be worth a delay.
 const BATCHED_MEMBERS_MIN: usize = 4;
 
-type Responses<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Makes the clients of peers for openraft. Without a link every peer is unreachable.
 pub struct Network {
@@ -190,22 +190,20 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let (before, is_heartbeat) = (rpc.prev_log_id, rpc.entries.is_empty());
         let within = if is_heartbeat { option.hard_ttl() } else { APPEND_WITHIN };
-        let (bytes, cut) = wire::append(&rpc);
+        let (bytes, last) = wire::append(&rpc);
         drop(rpc);
         let method = if bytes.len() <= SMALL_BYTES_MAX { Method::AppendSmall } else { Method::Append };
         let answer = self.call(method, bytes, within).await?;
-        let answer = wire::read_appended(&answer).map_err(unreadable)?;
-        match (cut, answer) {
+        match wire::read_appended(&answer, before, last).map_err(unreadable)? {
             // Openraft can't deal with a log that got shorter: it would stop, or try the same again for ever.
-            (_, AppendEntriesResponse::Conflict) if self.had_acknowledged(before, is_heartbeat) => {
+            Err(AppendError::Conflict { .. }) if self.had_acknowledged(before, is_heartbeat) => {
                 self.tell_reverted();
                 Err(unreadable("it lacks what it had acknowledged".to_owned()))
             }
-            (Some(last), AppendEntriesResponse::Success) => Ok(AppendEntriesResponse::PartialSuccess(Some(last))),
-            (_, answer) => Ok(answer),
+            answer => Ok(answer),
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
-use openraft::Snapshot;
+use openraft::{Snapshot, async_runtime::WatchReceiver};
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -67,6 +67,7 @@ impl Replica {
     async fn answer_whole(&self, from: u64, method: Method, request: Bytes) -> Result<Vec<u8>, Error> {
         let raft = &self.inner.raft;
         let stopped = |error: &dyn std::fmt::Display| self.stopped(error.to_string());
+        let own_vote = || raft.metrics().borrow_watched().vote;
         Ok(match method {
             Method::Append | Method::AppendSmall => {
                 let request = wire::read_append(&request).map_err(invalid)?;
@@ -74,12 +75,12 @@ impl Replica {
                 wire::appended(&raft.append_entries(request).await.map_err(|error| stopped(&error))?)
             }
             Method::Vote => {
-                let request = wire::read_ask_vote(&request).map_err(invalid)?;
+                let request = wire::read_ask_vote(&request, own_vote()).map_err(invalid)?;
                 is_from(from, &request.vote)?;
                 wire::voted(&raft.vote(request).await.map_err(|error| stopped(&error))?)
             }
             Method::PreVote => {
-                let request = wire::read_ask_vote(&request).map_err(invalid)?;
+                let request = wire::read_ask_vote(&request, own_vote()).map_err(invalid)?;
                 is_from(from, &request.vote)?;
                 wire::voted(&raft.pre_vote(request).await.map_err(|error| stopped(&error))?)
             }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use openraft::{
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
     vote::RaftLeaderId,
 };
 use prost::Message;
@@ -41,11 +41,9 @@ struct Append {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Appended {
-    /// 1: all; 2: up to `last`; 3: the log differs before the entries; 4: `higher` is a newer vote.
+    /// 1: all; 3: the log differs before the entries; 4: `higher` is a newer vote.
     #[prost(uint32, tag = "1")]
     result: u32,
-    #[prost(message, optional, tag = "2")]
-    last: Option<form::LogId>,
     #[prost(message, optional, tag = "3")]
     higher: Option<form::Vote>,
 }
@@ -58,6 +56,9 @@ struct AskVote {
     last: Option<form::LogId>,
     #[prost(bool, tag = "3")]
     leadership_transfer: bool,
+    /// The leader that has handed over. Releases up to 0.6.0 send only the flag.
+    #[prost(message, optional, tag = "4")]
+    transfer_from: Option<form::Vote>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -252,7 +253,7 @@ fn vote(stored: Option<form::Vote>) -> Result<Vote, String> {
     Ok(Vote { leader_id: LeaderId::new(stored.term, stored.node), committed: stored.committed })
 }
 
-/// Encodes a request. If not all entries fit, the last one that does is returned too.
+/// Encodes as many of a request's entries as fit. Also returns how far the follower's log reaches if it accepts them.
 pub fn append(request: &AppendEntriesRequest<TypeConfig>) -> (Vec<u8>, Option<LogId>) {
     let mut entries = Vec::with_capacity(request.entries.len());
     let mut bytes = 0;
@@ -264,14 +265,14 @@ pub fn append(request: &AppendEntriesRequest<TypeConfig>) -> (Vec<u8>, Option<Lo
             break;
         }
     }
-    let cut = (entries.len() < request.entries.len()).then(|| request.entries[entries.len() - 1].log_id);
+    let last = request.entries[..entries.len()].last().map(|entry| entry.log_id).or(request.prev_log_id);
     let message = Append {
         vote: Some(vote_of(&request.vote)),
         previous: request.prev_log_id.map(Into::into),
         entries,
         committed: request.leader_commit.map(Into::into),
     };
-    (message.encode_to_vec(), cut)
+    (message.encode_to_vec(), last)
 }
 
 pub fn read_append(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, String> {
@@ -288,24 +289,27 @@ pub fn read_append(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, Str
     })
 }
 
-pub fn appended(response: &AppendEntriesResponse<TypeConfig>) -> Vec<u8> {
-    let plain = |result| Appended { result, last: None, higher: None };
+pub fn appended(response: &AppendResult<TypeConfig>) -> Vec<u8> {
     match response {
-        AppendEntriesResponse::Success => plain(1),
-        AppendEntriesResponse::PartialSuccess(last) => Appended { last: last.map(Into::into), ..plain(2) },
-        AppendEntriesResponse::Conflict => plain(3),
-        AppendEntriesResponse::HigherVote(vote) => Appended { higher: Some(vote_of(vote)), ..plain(4) },
+        Ok(_) => Appended { result: 1, higher: None },
+        // Without the hint, the leader searches for the last entry that both logs have.
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => Appended { result: 3, higher: None },
+        Err(AppendError::HigherVote(vote)) => Appended { result: 4, higher: Some(vote_of(vote)) },
     }
     .encode_to_vec()
 }
 
-pub fn read_appended(bytes: &[u8]) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+/// Reads the response to a request with the entries after `previous`, up to `last`.
+pub fn read_appended(
+    bytes: &[u8],
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, String> {
     let message: Appended = read(bytes)?;
     Ok(match message.result {
-        1 => AppendEntriesResponse::Success,
-        2 => AppendEntriesResponse::PartialSuccess(message.last.map(Into::into)),
-        3 => AppendEntriesResponse::Conflict,
-        4 => AppendEntriesResponse::HigherVote(vote(message.higher)?),
+        1 => Ok(last),
+        3 => Err(AppendError::Conflict { log_id: previous.ok_or("no log differs before its start")?, hint: None }),
+        4 => Err(AppendError::HigherVote(vote(message.higher)?)),
         other => return Err(format!("the answer {other} is unknown to this program")),
     })
 }
@@ -314,15 +318,24 @@ pub fn ask_vote(request: &VoteRequest<TypeConfig>) -> Vec<u8> {
     AskVote {
         vote: Some(vote_of(&request.vote)),
         last: request.last_log_id.map(Into::into),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(vote_of),
     }
     .encode_to_vec()
 }
 
-pub fn read_ask_vote(bytes: &[u8]) -> Result<VoteRequest<TypeConfig>, String> {
+/// Reads a request to a node whose vote is `own`.
+pub fn read_ask_vote(bytes: &[u8], own: Vote) -> Result<VoteRequest<TypeConfig>, String> {
     let message: AskVote = read(bytes)?;
-    let mut request = VoteRequest::new(vote(message.vote)?, message.last.map(Into::into));
-    request.leadership_transfer = message.leadership_transfer;
+    let candidate = vote(message.vote)?;
+    let mut request = VoteRequest::new(candidate, message.last.map(Into::into));
+    request.leadership_transfer_from = match message.transfer_from {
+        Some(from) => Some(vote(Some(from))?),
+        // A successor campaigns in the term after that of the leader that has handed over.
+        None => Some(own).filter(|_| {
+            message.leadership_transfer && own.leader_id.term.checked_add(1) == Some(candidate.leader_id.term)
+        }),
+    };
     Ok(request)
 }
 
@@ -395,4 +408,33 @@ impl Proposed {
 /// The message with these bytes.
 pub fn message<M: Message + Default>(bytes: &Bytes) -> Result<M, String> {
     read(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_successor_of_an_older_release_overrides_only_the_lease_of_its_predecessor() {
+        let candidate = Some(vote_of(&Vote::new(8, 2)));
+        let transfer_from = |leadership_transfer, own| {
+            let request = AskVote { vote: candidate, last: None, leadership_transfer, transfer_from: None };
+            read_ask_vote(&request.encode_to_vec(), own).unwrap().leadership_transfer_from
+        };
+
+        let predecessor = Vote::new_committed(7, 1);
+        assert_eq!(transfer_from(true, predecessor), Some(predecessor));
+        assert_eq!(transfer_from(false, predecessor), None);
+        assert_eq!(transfer_from(true, Vote::new_committed(8, 1)), None);
+    }
+
+    #[test]
+    fn a_successor_names_its_predecessor_and_tells_older_releases_that_it_has_one() {
+        let mut request = VoteRequest::new(Vote::new(8, 2), None);
+        request.leadership_transfer_from = Some(Vote::new_committed(7, 1));
+
+        let bytes = ask_vote(&request);
+        assert_eq!(read_ask_vote(&bytes, Vote::new_committed(7, 3)), Ok(request));
+        assert!(read::<AskVote>(&bytes).unwrap().leadership_transfer);
+    }
 }

@@ -8,6 +8,7 @@ use octelium_actors::{
 };
 use octelium_api::core::service::spec::listener::ClientValidation;
 use octelium_proxy::{identity::certificate::CertificateRequest, inbound::downstream::Rewind};
+use octelium_tunnel::tls::provider;
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme,
     SupportedProtocolVersion,
@@ -91,7 +92,10 @@ fn config(
 ) -> Arc<ServerConfig> {
     let asks = verifier.is_some();
     let verifier = verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
-    let builder = ServerConfig::builder_with_protocol_versions(versions).with_client_cert_verifier(verifier);
+    let builder = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)
+        .expect("the provider has cipher suites for each version")
+        .with_client_cert_verifier(verifier);
     let mut config = builder.with_cert_resolver(certificates);
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
     config.send_tls13_tickets = 1; // a client resumes at most once from each connection
@@ -112,7 +116,7 @@ fn verifier(validation: &ClientValidation) -> Result<Arc<dyn ClientCertVerifier>
     }
     // Each has a length and a tag before it.
     let fits = roots.roots.iter().map(|root| root.subject.len() + 6).sum::<usize>() <= HINT_BYTES_MAX;
-    let builder = WebPkiClientVerifier::builder(Arc::new(roots));
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
     let builder = if fits { builder } else { builder.clear_root_hint_subjects() };
     let strict = builder.build().map_err(|_| AuthoritiesError)?;
     if validation.is_optional {

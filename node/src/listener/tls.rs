@@ -7,6 +7,7 @@ use octelium_proxy::{
     identity::certificate::{CertificateRequest, Presented},
     inbound::downstream::Rewind,
 };
+use octelium_tunnel::tls::server_builder;
 use rustls::{
     ServerConfig,
     server::{Acceptor, NoServerSessionStorage},
@@ -48,7 +49,7 @@ pub struct Accepted {
 impl Tls {
     /// Certificates come from `certificates`.
     pub fn new(certificates: Arc<Certificates>, views: Views, domain: &str, handshake_timeout: Duration) -> Self {
-        let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificates.clone());
+        let mut config = server_builder().with_no_client_auth().with_cert_resolver(certificates.clone());
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         config.send_tls13_tickets = 1; // a client resumes at most once from each connection
         Self { config: Arc::new(config), certificates, views, domain: domain.into(), handshake_timeout }
@@ -57,7 +58,7 @@ impl Tls {
     /// The settings for one handshake that asks for a certificate. It resumes no session and leaves none, so each connection
     /// proves its key, and none inherits what another was asked.
     fn asking(&self, request: Arc<CertificateRequest>) -> Arc<ServerConfig> {
-        let builder = ServerConfig::builder().with_client_cert_verifier(request);
+        let builder = server_builder().with_client_cert_verifier(request);
         let mut config = builder.with_cert_resolver(self.certificates.clone());
         config.alpn_protocols.clone_from(&self.config.alpn_protocols);
         config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -2,8 +2,9 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
+use octelium_tunnel::tls::client_builder;
 use rustls::{
-    ClientConfig, RootCertStore,
+    RootCertStore,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use tokio::{
@@ -95,7 +96,7 @@ pub fn tls_client(ca: &Path, alpn: &[u8]) -> TlsConnector {
     for certificate in CertificateDer::pem_file_iter(ca).unwrap() {
         roots.add(certificate.unwrap()).unwrap();
     }
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = client_builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![alpn.to_vec()];
     TlsConnector::from(Arc::new(config))
 }

@@ -9,10 +9,11 @@ use std::{
     time::Duration,
 };
 
+use octelium_tunnel::tls::{provider, server_builder};
 use parking_lot::Mutex;
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::{
-    RootCertStore, ServerConfig,
+    RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject},
     server::WebPkiClientVerifier,
 };
@@ -109,12 +110,13 @@ impl Authority {
         let (certificate, key) = self.certificate(names);
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let config = match callers {
-            None => ServerConfig::builder().with_no_client_auth(),
+            None => server_builder().with_no_client_auth(),
             Some(callers) => {
                 let mut roots = RootCertStore::empty();
                 roots.add(CertificateDer::from_pem_slice(callers.pem.as_bytes()).unwrap()).unwrap();
-                let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap();
-                ServerConfig::builder().with_client_cert_verifier(verifier)
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
+                server_builder().with_client_cert_verifier(verifier)
             }
         };
         let config = config.with_single_cert(vec![certificate.der().clone()], key).unwrap();

@@ -3,6 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use octelium_node::config::Settings;
+use octelium_tunnel::tls::provider;
 use rcgen::DnType;
 use rustls::{
     ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion,
@@ -82,7 +83,10 @@ impl Site {
     fn client(&self, own: Option<&Certificate>, version: &'static SupportedProtocolVersion) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.authority.pem.as_bytes()).unwrap()).unwrap();
-        let builder = ClientConfig::builder_with_protocol_versions(&[version]).with_root_certificates(roots);
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(roots);
         let Some(own) = own else { return builder.with_no_client_auth() };
         builder
             .with_client_auth_cert(own.chain.clone(), PrivateKeyDer::try_from(own.key.serialize_der()).unwrap())

@@ -9,6 +9,7 @@ use octelium_api::{
     control::{ApplyRequest, RemoveNodeRequest},
     status::{self, ErrorInfo},
 };
+use octelium_tunnel::tls::client_builder;
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use serde_json::json;
 use tokio::{
@@ -314,7 +315,7 @@ async fn strangers_get_no_further_than_the_door() {
     let ca = CertificateDer::from_pem_file(founder.data().join("cluster/ca.pem")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(ca).unwrap();
-    let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = client_builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     let cluster: serde_json::Value =
         serde_json::from_slice(&fs::read(founder.data().join("cluster/membership.json")).unwrap()).unwrap();

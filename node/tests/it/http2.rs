@@ -6,6 +6,7 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use octelium_node::config::Settings;
+use octelium_tunnel::tls::server_builder;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use tokio::{
@@ -309,7 +310,7 @@ async fn h_a6_an_upstream_may_speak_http2() {
     let key = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     let private = rustls::pki_types::PrivatePkcs8KeyDer::from(key.signing_key.serialize_der());
     let config = |alpn: &[u8]| {
-        let builder = rustls::ServerConfig::builder().with_no_client_auth();
+        let builder = server_builder().with_no_client_auth();
         let mut config = builder.with_single_cert(vec![key.cert.der().clone()], private.clone_key().into()).unwrap();
         config.alpn_protocols = vec![alpn.to_vec()];
         tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config))

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use octelium_tunnel::tls::server_builder;
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, SanType};
 use rustls::{
-    ServerConfig,
     crypto::aws_lc_rs::sign::any_supported_type,
     pki_types::{CertificateDer, PrivatePkcs8KeyDer, pem::PemObject},
     server::{ClientHello, ResolvesServerCert},
@@ -36,7 +36,7 @@ async fn showing(params: CertificateParams) -> (Upstream, String) {
     let key = KeyPair::generate().unwrap();
     let certificate = params.self_signed(&key).unwrap();
     let private = PrivatePkcs8KeyDer::from(key.serialize_der());
-    let config = ServerConfig::builder().with_no_client_auth();
+    let config = server_builder().with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.der().clone()], private.into()).unwrap();
     let upstream = Upstream::behind(TlsAcceptor::from(Arc::new(config)), |_| answer("200 OK", &[], "trusted")).await;
     (upstream, certificate.pem())
@@ -126,7 +126,7 @@ async fn an_upstream_is_asked_and_accepted_under_other_names() {
     let pem = authority.issue(params.serialize_request(&key).unwrap().der());
     let key = any_supported_type(&PrivatePkcs8KeyDer::from(key.serialize_der()).into()).unwrap();
     let shown = CertifiedKey::new(vec![CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()], key);
-    let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(ByName(Arc::new(shown))));
+    let config = server_builder().with_no_client_auth().with_cert_resolver(Arc::new(ByName(Arc::new(shown))));
     let upstream = Upstream::behind(TlsAcceptor::from(Arc::new(config)), |_| answer("200 OK", &[], "")).await;
     let (token, stranger) = (cluster.api.caller("alice").await, Authority::new());
     let none = "none of the names in tls.subjectAltNames";

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 /// The versions of the bytecode and of its type information.
-const VERSIONS: [u8; 2] = [9, 3];
+const VERSIONS: [u8; 2] = [14, 3];
 
 pub const MOVE: u8 = 6;
 pub const GET_GLOBAL: u8 = 7;
@@ -16,7 +16,7 @@ pub const GET_METHOD: u8 = 20;
 
 /// Whether a second word follows an instruction.
 fn has_aux(opcode: u8) -> bool {
-    matches!(opcode, 7 | 8 | 12 | 15 | 16 | 20 | 27..=32 | 53 | 55 | 58 | 60 | 66 | 74 | 75 | 77..=80)
+    matches!(opcode, 7 | 8 | 12 | 15 | 16 | 20 | 27..=32 | 53 | 55 | 58 | 60 | 66 | 74 | 75 | 77..=80 | 83..=88)
 }
 
 pub struct Function<'b> {
@@ -55,7 +55,14 @@ pub fn read(bytecode: &[u8]) -> Option<Vec<Function<'_>>> {
     while reader.byte()? != 0 {
         reader.varint()?;
     }
-    reader.list(Reader::function)
+    reader.list(|reader| {
+        // Its length lets us skip the counters and costs that end a function.
+        let bytes = reader.sized()?;
+        let rest = std::mem::replace(&mut reader.rest, bytes);
+        let function = reader.function();
+        reader.rest = rest;
+        function
+    })
 }
 
 struct Reader<'b> {
@@ -131,7 +138,7 @@ impl<'b> Reader<'b> {
             6 => _ = self.varint()?,
             7 => _ = self.bytes(16)?,
             8 => _ = self.list(|reader| reader.varint().and_then(|_| reader.word()))?,
-            9 => _ = self.byte().and_then(|_| self.varint())?,
+            11 => _ = self.bytes(32)?,
             _ => return None,
         }
         Some("")

@@ -46,7 +46,7 @@ fn yaml(text: &str) -> Result<Value, Error> {
             emit_comments: false,
             strict_booleans: true,
             leading_zero_numbers_as_strings: true,
-            underscored_numbers_as_strings: true,
+            allow_numeric_underscores: false,
             non_finite_float_policy: NonFiniteFloatPolicy::AsString,
             with_snippet: false,
         };

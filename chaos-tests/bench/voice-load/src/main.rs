@@ -41,7 +41,6 @@ async fn main() -> Result<()> {
     let conversations: u32 = conversations.parse()?;
     let window = Duration::from_secs(seconds.parse()?);
 
-    default_provider().install_default().ok();
     let acceptor = acceptor(certificate)?;
     let connector = connector(authority)?;
     let listener = TcpListener::bind(provider).await?;
@@ -77,13 +76,17 @@ async fn measure(window: Duration) -> Result<Infallible> {
 fn acceptor(certificate: &str) -> Result<TlsAcceptor> {
     let chain = vec![CertificateDer::from_pem_file(certificate)?];
     let key = PrivateKeyDer::from_pem_file(format!("{certificate}.key"))?;
-    Ok(Arc::new(ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?).into())
+    let builder =
+        ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_no_client_auth().with_single_cert(chain, key)?).into())
 }
 
 fn connector(authority: &str) -> Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority)?)?;
-    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+    let builder =
+        ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
 }
 
 async fn connect(connector: &TlsConnector, gateway: &str, key: &str) -> Result<Stream> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA256, digest};
 use instant_acme::ChallengeType;
 use octelium_control::Control;
+use octelium_tunnel::tls::server_builder;
 use rcgen::{CertificateParams, CustomExtension, KeyPair};
 use rustls::{
     ServerConfig,
@@ -69,7 +70,7 @@ pub fn tls(control: &Control, host: &str) -> Option<Arc<ServerConfig>> {
     let signing = any_supported_type(&PrivateKeyDer::try_from(key.serialize_der()).ok()?).ok()?;
     // `with_single_cert` would parse the certificate, and reject its critical extension.
     let resolver = SingleCertAndKey::from(CertifiedKey::new(vec![certificate.der().clone()], signing));
-    let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(resolver));
+    let mut config = server_builder().with_no_client_auth().with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     Some(Arc::new(config))

@@ -2,8 +2,9 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
+use octelium_tunnel::tls::client_builder;
 use rustls::{
-    ClientConfig, HandshakeKind, RootCertStore,
+    HandshakeKind, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use serde_json::{Value, json};
@@ -41,7 +42,7 @@ async fn route_at(listeners: &[&str]) -> Value {
 fn client(trusted: &Authority, own: Option<&Authority>) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(trusted.pem.as_bytes()).unwrap()).unwrap();
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = client_builder().with_root_certificates(roots);
     let config = match own.map(|own| own.certificate(&["caller"])) {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {

@@ -155,7 +155,7 @@ fn sizes(rules: &[&Rule], wanted: types::Types) -> (usize, usize) {
 fn strings(rules: &[&Rule], (min, max): (usize, usize), variant: usize) -> Vec<Value> {
     let hinted = rules.iter().filter_map(|rule| match rule {
         Rule::Format(format) => format.sample().map(str::to_owned),
-        Rule::Pattern(pattern) => jsonschema_regex::pattern_witness(&pattern.source),
+        Rule::Pattern(pattern) => jsonschema_regex::pattern_example(&pattern.source),
         _ => None,
     });
     let sized = |text: String| {

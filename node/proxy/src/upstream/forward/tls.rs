@@ -6,6 +6,7 @@ mod trust;
 use std::sync::{Arc, OnceLock};
 
 use octelium_actors::router::Tls;
+use octelium_tunnel::tls::client_builder;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -23,7 +24,7 @@ pub use self::fault::{explain, is_about_certificate, symptom};
 /// # Errors
 /// A sentence, if a CA can't be read or there are none.
 pub fn client(settings: &Tls, client_certificate: Option<CertifiedKey>) -> Result<Arc<ClientConfig>, String> {
-    let builder = ClientConfig::builder();
+    let builder = client_builder();
     let builder = if settings.insecure_skip_verify {
         let provider = builder.crypto_provider().clone();
         builder.dangerous().with_custom_certificate_verifier(Arc::new(Unverified(provider)))

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use octelium_tunnel::tls::provider;
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -40,7 +41,9 @@ impl Trust {
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<Self, String> {
         let roots = Arc::new(authorities);
-        let authorities = WebPkiServerVerifier::builder(roots.clone()).build().map_err(|error| error.to_string())?;
+        let authorities = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider())
+            .build()
+            .map_err(|error| error.to_string())?;
         Ok(Self { authorities, listed, alt_names, roots, algorithms })
     }
 }

@@ -4,8 +4,9 @@ use std::{io, net::Ipv4Addr, sync::Arc, time::Instant};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use octelium_tunnel::tls::client_builder;
 use rustls::{
-    ClientConfig, RootCertStore,
+    RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 use tokio::{
@@ -141,7 +142,7 @@ impl<'a> Caller<'a> {
         let Some(trusted) = self.trusts else { return Ok(Box::new(stream)) };
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(trusted.pem.as_bytes()).unwrap()).unwrap();
-        let builder = ClientConfig::builder().with_root_certificates(roots);
+        let builder = client_builder().with_root_certificates(roots);
         let mut config = match self.issuer.map(|issuer| issuer.certificate(&["caller"])) {
             Some((certificate, key)) => {
                 let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
