@@ -1,4 +1,5 @@
-//! Decodes text files as editors save them, with a byte-order mark or in UTF-16, and finds invisible characters.
+//! Decodes text files as editors save them, with a byte-order mark or in UTF-16, finds invisible characters, and prepares text
+//! for messages.
 
 use std::{borrow::Cow, fmt};
 
@@ -76,6 +77,16 @@ pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
         },
         _ => bytes,
     }
+}
+
+/// The longest start of `text` that has at most `bytes_max` and ends with a whole character.
+pub fn prefix(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+/// The [`prefix`] of `text`, followed by `…` if anything is left out.
+pub fn shorten(text: &str, bytes_max: usize) -> String {
+    [prefix(text, bytes_max), if text.len() > bytes_max { "…" } else { "" }].concat()
 }
 
 /// `text` with `escape` in place of each character that could control a terminal, or reorder what follows.

@@ -1,6 +1,6 @@
 //! Who gains or loses access by a command's changes. It comes last and on stderr, so that stdout stays what scripts know.
 
-use octelium_api::{control::CompareAccessResponse, review};
+use octelium_api::{control::CompareAccessResponse, review, text::shorten};
 use parking_lot::Mutex;
 use prost::Message;
 use tonic::metadata::MetadataMap;
@@ -44,5 +44,5 @@ fn shortened(line: String) -> String {
     if line.len() <= LINE_BYTES_MAX {
         return line;
     }
-    format!("{}… (see `octeliumctl auth who-can`)", &line[..line.floor_char_boundary(LINE_BYTES_MAX)])
+    shorten(&line, LINE_BYTES_MAX) + " (see `octeliumctl auth who-can`)"
 }

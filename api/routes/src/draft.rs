@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use octelium_api::text::prefix;
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
     context::Context,
     filter::{Filter, is_pre_auth},
     names, regexes,
-    status::shortened,
+    status::MESSAGE_BYTES_MAX,
 };
 
 const REGEX_BYTES_MAX: usize = 4096;
@@ -147,7 +148,7 @@ impl Draft {
         set(&mut route, "hostnames", self.hostnames.clone());
         set(&mut route, "rules", std::mem::take(&mut group.rules));
         set(&mut route, "createdAt", &*object.created_at);
-        set(&mut route, "error", self.error.as_deref().map(shortened));
+        set(&mut route, "error", self.error.as_deref().map(|error| prefix(error, MESSAGE_BYTES_MAX)));
         set(&mut route, "callerCertificate", group.certificate.as_deref().cloned());
         set(&mut route, "isIngress", self.is_ingress);
         set(&mut route, "isDefault", self.is_default);
@@ -223,7 +224,7 @@ impl Group {
                 path.map_or_else(|| json!({"http": {}}), |path| json!({"http": {"path": path}}))
             }
             Target::Error(why) => {
-                written["error"] = shortened(&why).into();
+                written["error"] = prefix(&why, MESSAGE_BYTES_MAX).into();
                 return written;
             }
         };

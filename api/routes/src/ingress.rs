@@ -46,6 +46,7 @@ mod variables;
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use octelium_api::text::prefix;
 use serde_json::{Value, json};
 
 use self::{
@@ -62,7 +63,7 @@ use crate::{
     context::Context,
     foreign, names,
     object::{Object, Spec},
-    status::shortened,
+    status::MESSAGE_BYTES_MAX,
 };
 
 const REFUSED: &str = "Refused";
@@ -115,7 +116,7 @@ impl Finding {
     }
 
     fn message(&self) -> String {
-        shortened(&format!("{}: {}", self.subject, self.text)).to_owned()
+        prefix(&format!("{}: {}", self.subject, self.text), MESSAGE_BYTES_MAX).to_owned()
     }
 
     fn of(event: &Event) -> Self {

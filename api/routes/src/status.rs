@@ -1,11 +1,12 @@
 //! Conditions, merged into a status so that what other controllers wrote stays as it is.
 
+use octelium_api::text::prefix;
 use serde_json::{Value, json};
 
 use crate::{Object, context::Context, object::items};
 
 /// What a Service's `error` may have. It also keeps a status small.
-const MESSAGE_BYTES_MAX: usize = 1024;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 1024;
 /// The types that are ours, and go when they no longer hold.
 const OWN: [&str; 7] = [
     "Accepted",
@@ -47,17 +48,13 @@ impl Condition {
     /// One that holds unless there is a problem. Its type is then also its reason.
     pub(crate) fn unless(kind: &'static str, problem: Option<&Problem>) -> Self {
         let (reason, message) = problem.map_or((kind, ""), |problem| (problem.reason, &problem.message));
-        Self { kind, holds: problem.is_none(), reason, message: shortened(message).to_owned() }
+        Self { kind, holds: problem.is_none(), reason, message: prefix(message, MESSAGE_BYTES_MAX).to_owned() }
     }
 
     /// One that holds because of, or in spite of, a problem.
     pub(crate) fn with(kind: &'static str, problem: &Problem) -> Self {
         Self { holds: true, ..Self::unless(kind, Some(problem)) }
     }
-}
-
-pub(crate) fn shortened(message: &str) -> &str {
-    &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
 }
 
 /// The list `old` with `ours` in it.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use futures_util::{StreamExt, stream};
 use http::Method;
 use k8s_openapi::jiff::Timestamp;
+use octelium_api::text::shorten;
 use octelium_control::owned::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ const WRITES_AT_ONCE: usize = 8;
 /// After so many failures the other writes wait for the next attempt.
 const FAILURES_MAX: usize = 16;
 /// Longer messages and warnings are cut.
-const MESSAGE_CHARS_MAX: usize = 2_000;
+const MESSAGE_BYTES_MAX: usize = 2_000;
 /// The reason of an object that waited while its CRD dropped fields.
 pub const OUTDATED_CRD: &str = "OutdatedCRD";
 /// The reason of a Service whose containers are starting.
@@ -50,7 +51,7 @@ pub enum Health {
 
 impl Report {
     pub fn new(health: Health, reason: &str, message: &str) -> Self {
-        Self { health, reason: reason.to_owned(), message: cut(message), ..Self::default() }
+        Self { health, reason: reason.to_owned(), message: shorten(message, MESSAGE_BYTES_MAX), ..Self::default() }
     }
 }
 
@@ -73,13 +74,6 @@ impl From<&Refusal> for Report {
 impl From<&Error> for Report {
     fn from(error: &Error) -> Self {
         Self::new(Health::Waiting, &error.reason, &error.message)
-    }
-}
-
-fn cut(text: &str) -> String {
-    match text.char_indices().nth(MESSAGE_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
     }
 }
 
@@ -235,8 +229,9 @@ impl Writer {
             observed_generation: item.generation,
             release: self.release.name.clone(),
             class: self.class.clone(),
-            containers: report.containers.as_deref().map(cut),
-            warnings: (!report.warnings.is_empty()).then(|| report.warnings.iter().map(|text| cut(text)).collect()),
+            containers: report.containers.as_deref().map(|text| shorten(text, MESSAGE_BYTES_MAX)),
+            warnings: (!report.warnings.is_empty())
+                .then(|| report.warnings.iter().map(|text| shorten(text, MESSAGE_BYTES_MAX)).collect()),
             conditions: match report.health {
                 Health::Ready => [condition("Ready", "True")].into(),
                 Health::Waiting => [condition("Ready", "False")].into(),

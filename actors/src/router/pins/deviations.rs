@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use octelium_api::text::prefix;
 
 const SERVERS_MAX: usize = 1024;
 /// Of each server.
@@ -28,10 +29,6 @@ pub struct Deviations {
     servers: ArcSwap<BTreeMap<u128, Arc<Tools>>>,
 }
 
-fn short(name: &str) -> &str {
-    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
-}
-
 impl Deviations {
     /// The names of a server's tools that differ; `None` if this node hasn't seen its list.
     pub fn of(&self, server: u128) -> Option<Vec<String>> {
@@ -40,10 +37,10 @@ impl Deviations {
 
     /// Notes a server's whole list: each tool's name, and whether it is as it was pinned.
     pub fn listed<'a>(&self, server: u128, viewer: Viewer, tools: impl Iterator<Item = (&'a str, bool)> + Clone) {
-        let differing = tools.clone().filter(|(_, is_pinned)| !is_pinned).map(|(name, _)| short(name));
+        let differing = tools.clone().filter(|(_, is_pinned)| !is_pinned).map(|(name, _)| prefix(name, NAME_BYTES_MAX));
         self.update(server, |known| {
             known.retain(|name, first| {
-                let listed = tools.clone().filter(|(listed, _)| short(listed) == &**name);
+                let listed = tools.clone().filter(|(listed, _)| prefix(listed, NAME_BYTES_MAX) == &**name);
                 // Only the one who saw a tool can tell that it is gone.
                 let is_well = listed.map(|(_, is_pinned)| is_pinned).min().unwrap_or(first.user == viewer.user);
                 first.version != viewer.version || !is_well
@@ -54,7 +51,7 @@ impl Deviations {
 
     /// Notes one tool that differs.
     pub fn differs(&self, server: u128, viewer: Viewer, name: &str) {
-        self.update(server, |known| add(known, short(name), viewer));
+        self.update(server, |known| add(known, prefix(name, NAME_BYTES_MAX), viewer));
     }
 
     /// An update that is lost in a race is made again by the next list.

@@ -25,6 +25,7 @@ use crate::{
     mismatch::Flaw,
     tape::{DEPTH_MAX, Tape},
     text::on_a_stack,
+    visible::shown,
 };
 
 /// A regular expression of a schema takes no more memory than this.
@@ -102,9 +103,9 @@ impl Schema {
         let patterns = PatternOptions::regex().size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
         let build = || {
             jsonschema::options_for::<OnTape>().with_pattern_options(patterns).build(&schema).map_err(|error| {
-                let place = cut(error.instance_path().as_str());
+                let place = shown(error.instance_path().as_str(), SHOWN_MAX);
                 let place = if place.is_empty() { String::new() } else { format!(" at `{place}`") };
-                format!("not a JSON Schema{place}: {}", cut(&error.to_string()))
+                format!("not a JSON Schema{place}: {}", shown(&error.to_string(), SHOWN_MAX))
             })
         };
         let is_old = schema["$schema"].as_str().is_some_and(|draft| draft.contains("draft-0"));
@@ -175,8 +176,4 @@ impl Found {
             _ => Ok(()),
         }
     }
-}
-
-fn cut(text: &str) -> String {
-    text.chars().take(SHOWN_MAX).collect()
 }

@@ -35,20 +35,20 @@ fn is_invisible(c: char) -> bool {
     )
 }
 
-/// The first characters of `text`, with `…` if there are more.
-pub(crate) fn cut(text: &str, chars_max: usize) -> Cow<'_, str> {
+/// The first characters of `text` made [`visible`], with `…` if there are more.
+fn visible_start(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
-        Some((end, _)) => Cow::Owned([&text[..end], "…"].concat()),
-        None => Cow::Borrowed(text),
+        Some((end, _)) => visible(&text[..end]).into_owned() + "…",
+        None => visible(text).into_owned(),
     }
 }
 
 /// For a message of one line.
 pub(crate) fn shown(text: &str, chars_max: usize) -> String {
-    visible(&cut(text, chars_max)).replace('\n', "\\n").replace('\t', "\\t")
+    visible_start(text, chars_max).replace('\n', "\\n").replace('\t', "\\t")
 }
 
 /// For a description.
 pub(crate) fn prose(text: &str, chars_max: usize) -> String {
-    visible(&cut(text.trim(), chars_max).replace("\r\n", "\n")).into_owned()
+    visible_start(&text.trim().replace("\r\n", "\n"), chars_max)
 }

@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 use octelium_api::{
     Kind,
     status::{self, BadRequest, ErrorInfo, FieldViolation},
+    text::shorten,
 };
 use prost::Message;
 use tonic::{Code, Status};
@@ -112,7 +113,7 @@ impl From<Rejection> for Status {
             text.push_str(separator);
             text.push_str(&sentence);
         }
-        cut(&mut text, TEXT_BYTES_MAX + 32);
+        let text = shorten(&text, TEXT_BYTES_MAX + 32);
         if code != Code::InvalidArgument {
             let reason =
                 rejection.violations.iter().map(|violation| violation.reason).find(|reason| !reason.is_empty());
@@ -123,9 +124,10 @@ impl From<Rejection> for Status {
         let mut bad = BadRequest::default();
         let mut bytes = 0;
         for violation in &rejection.violations {
-            let mut field = FieldViolation { field: violation.path.clone(), description: violation.message.clone() };
-            cut(&mut field.description, TEXT_BYTES_MAX);
-            cut(&mut field.field, 512);
+            let field = FieldViolation {
+                field: shorten(&violation.path, 512),
+                description: shorten(&violation.message, TEXT_BYTES_MAX),
+            };
             bytes += field.encoded_len() + 4;
             if bytes > DETAILS_BYTES_MAX {
                 break;
@@ -133,15 +135,6 @@ impl From<Rejection> for Status {
             bad.field_violations.push(field);
         }
         status::with_detail(code, text, &bad)
-    }
-}
-
-/// Shortens to at most `bytes_max`, at a character's end.
-fn cut(text: &mut String, bytes_max: usize) {
-    if text.len() > bytes_max {
-        let end = (0..=bytes_max).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-        text.truncate(end);
-        text.push('…');
     }
 }
 

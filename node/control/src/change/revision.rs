@@ -5,7 +5,10 @@ pub mod describe;
 pub mod rings;
 pub mod routine;
 
-use octelium_api::control::{RevisionChange, result::Operation};
+use octelium_api::{
+    control::{RevisionChange, result::Operation},
+    text::prefix,
+};
 
 /// The note of an approval that a program has taken back.
 pub const CANCELLED: &str = "cancelled";
@@ -38,8 +41,10 @@ impl Subject {
 
     /// `done` is a participle. `selector` is the parts of its name, of which an empty one stands for all.
     pub fn act(self, selector: &[&str], done: &str) -> RevisionChange {
-        let parts: Vec<_> =
-            selector.iter().map(|part| if part.is_empty() { "*" } else { describe::short(part) }).collect();
+        let parts: Vec<_> = selector
+            .iter()
+            .map(|part| if part.is_empty() { "*" } else { prefix(part, describe::TEXT_BYTES_MAX) })
+            .collect();
         RevisionChange {
             kind: self.names().0.to_owned(),
             name: parts.join("/"),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use octelium_api::{Kind, Object, control::result::Operation, core::User, revision::manifests};
+use octelium_api::{Kind, Object, control::result::Operation, core::User, revision::manifests, text::prefix};
 use octelium_consensus::spawn::spawn_blocking;
 use tonic::Code;
 
@@ -11,7 +11,7 @@ use crate::{
     change::{
         plan::Actor,
         rejection::{Rejection, Violation},
-        revision::{describe::short, rings},
+        revision::{describe::TEXT_BYTES_MAX, rings},
         rights::only_user,
         store::Store,
     },
@@ -51,8 +51,10 @@ pub fn require_known(inner: &Inner, actor: &Actor, name: &str, path: &str) -> Re
     if is_known || name.is_empty() {
         return Ok(());
     }
-    let message =
-        format!("you can see no User `{}`, and nothing was found under that name", short(name).escape_default());
+    let message = format!(
+        "you can see no User `{}`, and nothing was found under that name",
+        prefix(name, TEXT_BYTES_MAX).escape_default()
+    );
     Err(Violation::coded(Code::NotFound, path, message).into())
 }
 

@@ -23,6 +23,7 @@ use octelium_actors::{
         models::{ModelRoute, Models, Resolved, Target},
     },
 };
+use octelium_api::text::prefix;
 use octelium_http::Headers;
 use octelium_llm::references::Layout;
 use octelium_policy::{Context, Origin, Policy, Value};
@@ -213,11 +214,10 @@ pub(super) fn headers(mut headers: Headers, method: &Method, call: &Call, route:
     headers
 }
 
-fn shown(id: &str) -> &str {
-    &id[..id.floor_char_boundary(SHOWN_BYTES_MAX)]
-}
-
 /// It is the same for an ID that is another's and for one that never existed.
 pub(crate) fn not_found(id: &str) -> Rejection {
-    Rejection::new(Code::NotFound, format!("`{}` not found; use only what this Service has given to you", shown(id)))
+    Rejection::new(
+        Code::NotFound,
+        format!("`{}` not found; use only what this Service has given to you", prefix(id, SHOWN_BYTES_MAX)),
+    )
 }

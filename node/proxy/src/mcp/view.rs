@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use octelium_api::text::prefix;
 use octelium_mcp::{Hints, Json, Kind, Message, Method, alias};
 use octelium_policy::{EvalError, McpField, Value};
 
@@ -87,19 +88,18 @@ pub(super) fn introduction(call: &Call) -> [Json<'_>; 2] {
 /// The members of `client`.
 pub(crate) fn client(call: &Call) -> [(&'static str, String); 3] {
     let [_, client] = introduction(call);
-    ["name", "version", "title"].map(|member| (member, cut(&client.get(member).text().unwrap_or_default()).to_owned()))
-}
-
-fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+    ["name", "version", "title"]
+        .map(|member| (member, prefix(&client.get(member).text().unwrap_or_default(), TEXT_BYTES_MAX).to_owned()))
 }
 
 /// The names of the client's capabilities and extensions, sorted.
 fn capabilities(call: &Call) -> Value {
     let [all, _] = introduction(call);
     let members = all.members().filter(|member| *member.key != *b"extensions").chain(all.get("extensions").members());
-    let mut names: Vec<_> =
-        members.take(CAPABILITIES_MAX).map(|member| cut(&String::from_utf8_lossy(&member.key)).to_owned()).collect();
+    let mut names: Vec<_> = members
+        .take(CAPABILITIES_MAX)
+        .map(|member| prefix(&String::from_utf8_lossy(&member.key), TEXT_BYTES_MAX).to_owned())
+        .collect();
     names.sort_unstable();
     Value::list(names.iter().map(Value::string).collect())
 }

@@ -11,6 +11,7 @@ use octelium_api::{
     },
     core::{User, user::status::Provision},
     kubernetes, login, portable,
+    text::prefix,
 };
 use octelium_consensus::Write;
 use prost::Message;
@@ -26,7 +27,7 @@ const BYTES_MAX: usize = 1 << 20;
 const CROWDED_BYTES: usize = 14 << 20;
 const CROWDED_BYTES_MAX: usize = 4 << 10;
 /// Of a text that a caller or a directory chooses.
-const TEXT_BYTES_MAX: usize = 256;
+pub const TEXT_BYTES_MAX: usize = 256;
 
 /// The revision of a proposal, without an id. `None` if the history has nothing to say about it.
 pub fn describe(proposal: &Proposal) -> Option<Revision> {
@@ -99,10 +100,6 @@ pub fn drop_manifests(change: &mut RevisionChange) {
     (change.before, change.after) = Default::default();
 }
 
-pub fn short(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
-}
-
 fn of_resource(touched: &Touched, has_new_data: bool, wants_manifests: bool) -> Option<RevisionChange> {
     let (before, after) = (touched.before.as_ref().map(|stored| &stored.object), touched.after.as_ref());
     let any = after.or(before)?;
@@ -135,7 +132,7 @@ fn of_resource(touched: &Touched, has_new_data: bool, wants_manifests: bool) -> 
                 return None;
             }
             if let Some((note, obstacle)) = unseen {
-                (change.note, change.obstacle) = (short(&note).to_owned(), obstacle.to_owned());
+                (change.note, change.obstacle) = (prefix(&note, TEXT_BYTES_MAX).to_owned(), obstacle.to_owned());
             }
             if !is_same {
                 (change.before, change.after) = (old, new);

@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use octelium_actors::login::with_groups;
-use octelium_api::{Kind, Object, core::User};
+use octelium_api::{Kind, Object, core::User, text::prefix};
 use octelium_consensus::{State, Stored, state::Term};
 use tonic::Code;
 
 use super::Rights;
 use crate::change::{
     rejection::{Rejection, Violation},
-    revision::describe::short,
+    revision::describe::TEXT_BYTES_MAX,
 };
 
 /// The most Users that an error names.
@@ -51,7 +51,7 @@ impl Rights {
 /// # Errors
 /// NOT_FOUND if there are no `names` of Users with this address, and INVALID_ARGUMENT if there are several.
 pub fn only_user(names: BTreeSet<String>, address: &str, path: &str) -> Result<String, Rejection> {
-    let address = short(address).escape_default();
+    let address = prefix(address, TEXT_BYTES_MAX).escape_default();
     let mut names: Vec<_> = names.into_iter().take(NAMED_MAX).collect();
     if names.len() > 1 {
         let names = names.join("`, `");

@@ -11,6 +11,7 @@ use octelium_api::{
     name::canonical_service,
     require, scope,
     team::Team,
+    text::shorten,
 };
 use octelium_consensus::State;
 use octelium_policy::{EvalError, Origin, Outlook, Step};
@@ -62,7 +63,7 @@ impl Words {
     pub fn limit(&mut self, limit: &str) {
         let limits = joined(limit, "; ", &self.limits);
         self.is_abridged |= limits.len() > TEXT_BYTES_MAX;
-        self.limits = cut(limits, TEXT_BYTES_MAX);
+        self.limits = shorten(&limits, TEXT_BYTES_MAX);
     }
 
     /// With the limits and the condition of `gates` first.
@@ -138,8 +139,8 @@ impl<'a> Writer<'a> {
 
         words.is_abridged |= words.condition.len() > TEXT_BYTES_MAX;
         Some(Words {
-            condition: cut(words.condition, TEXT_BYTES_MAX),
-            marks: cut(words.marks, TEXT_BYTES_MAX),
+            condition: shorten(&words.condition, TEXT_BYTES_MAX),
+            marks: shorten(&words.marks, TEXT_BYTES_MAX),
             ..words
         })
     }
@@ -178,7 +179,7 @@ impl<'a> Writer<'a> {
     fn names(&self, steps: impl Iterator<Item = &'a Step<'a>>) -> String {
         let mut names: Vec<_> = steps.map(|step| self.name(step)).collect();
         names.dedup();
-        cut(names.join("; "), TEXT_BYTES_MAX)
+        shorten(&names.join("; "), TEXT_BYTES_MAX)
     }
 
     /// One set of rules, the cluster's or the teams', must allow a request, and neither may deny it. With `has_only`, a limit
@@ -299,7 +300,7 @@ fn formula(condition: &Condition, bytes_max: usize) -> Formula {
     let term = |text: &str| {
         let line = text.trim().lines().map(str::trim).collect::<Vec<_>>().join(" ");
         let is_cut = line.len() > bytes_max;
-        Formula::term(cut(line, bytes_max)).abridged_if(is_cut)
+        Formula::term(shorten(&line, bytes_max)).abridged_if(is_cut)
     };
     let joined = |of: &[Condition], operator: &'static str| {
         of.iter().fold(Formula::Always(operator == AND), |all, one| all.join(operator, formula(one, bytes_max)))
@@ -317,14 +318,6 @@ fn formula(condition: &Condition, bytes_max: usize) -> Formula {
         Some(condition::Type::MatchAny(holds)) => Formula::Always(*holds),
         None => Formula::Always(false),
     }
-}
-
-fn cut(mut text: String, bytes_max: usize) -> String {
-    if text.len() > bytes_max {
-        text.truncate(text.floor_char_boundary(bytes_max));
-        text.push('…');
-    }
-    text
 }
 
 const AND: &str = " && ";

@@ -6,6 +6,7 @@ use octelium_actors::teams::ShareRule;
 use octelium_api::{
     control::{ExplainedPart, ExplainedRule, explained_rule::Outcome},
     require, scope,
+    text::{prefix, shorten},
 };
 use octelium_policy::{
     Context, Effect, EvalError, OpenApiField, Origin, Part, Policy, Reads, Step, Trace, Value, trace, trace_approvals,
@@ -208,12 +209,15 @@ fn part(part: &Part, censor: &mut Censor<'_>) -> ExplainedPart {
     let value = match &part.value {
         _ if hidden > 0 => "withheld".to_owned(),
         Ok(value) if may_hold_credential(part, value) => "withheld".to_owned(),
-        Ok(value) => cut(VALUE_BYTES_MAX, |out| show(value, out)),
+        Ok(value) => {
+            let mut out = Bounded { text: String::new(), bytes_max: VALUE_BYTES_MAX };
+            if show(value, &mut out).is_ok() { out.text } else { out.text + "…" }
+        }
         Err(EvalError::Missing) => "absent".to_owned(),
         Err(EvalError::Unknown) => "unknown".to_owned(),
         Err(error) => format!("failed: {error}"),
     };
-    let text = cut(TEXT_BYTES_MAX, |out| out.write_str(&part.text));
+    let text = shorten(&part.text, TEXT_BYTES_MAX);
     ExplainedPart { depth: part.depth, text, value, is_input: part.is_input }
 }
 
@@ -245,12 +249,6 @@ fn show(value: &Value, out: &mut Bounded) -> std::fmt::Result {
     }
 }
 
-/// What `write` writes, as far as it fits.
-fn cut(bytes_max: usize, write: impl FnOnce(&mut Bounded) -> std::fmt::Result) -> String {
-    let mut out = Bounded { text: String::new(), bytes_max };
-    if write(&mut out).is_ok() { out.text } else { out.text + "…" }
-}
-
 /// Fails once it is full, which ends the walk over a large value.
 struct Bounded {
     text: String,
@@ -259,9 +257,9 @@ struct Bounded {
 
 impl Write for Bounded {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        let fitting = text.floor_char_boundary(self.bytes_max - self.text.len());
-        self.text.push_str(&text[..fitting]);
-        if fitting == text.len() { Ok(()) } else { Err(std::fmt::Error) }
+        let fitting = prefix(text, self.bytes_max - self.text.len());
+        self.text.push_str(fitting);
+        if fitting.len() == text.len() { Ok(()) } else { Err(std::fmt::Error) }
     }
 }
 

@@ -6,6 +6,7 @@
 use octelium_actors::sessions::UserEntry;
 use octelium_api::{
     Kind, Object,
+    text::shorten,
     user::{
         Approval,
         approval::{self, Call},
@@ -124,10 +125,7 @@ impl Record {
 
 /// What lists show of a call.
 pub fn abridged(call: &Call) -> Call {
-    let short = |text: &String| match text.len() > ABRIDGED_BYTES_MAX {
-        true => format!("{}…", &text[..text.floor_char_boundary(ABRIDGED_BYTES_MAX)]),
-        false => text.clone(),
-    };
+    let short = |text: &String| shorten(text, ABRIDGED_BYTES_MAX);
     let [service, mcp_service, mcp_method, mcp_name] =
         [&call.service, &call.mcp_service, &call.mcp_method, &call.mcp_name].map(short);
     let [operation, summary, method, target] = [&call.operation, &call.summary, &call.method, &call.target].map(short);

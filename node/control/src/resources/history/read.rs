@@ -8,6 +8,7 @@ use octelium_api::{
     name,
     revision::manifests,
     team::{self, Role},
+    text::prefix,
 };
 use octelium_consensus::{SealingKey, State, spawn::spawn_blocking};
 use prost::Message;
@@ -270,7 +271,7 @@ pub fn open(store: &Store, readable: &Selection, id: &str) -> Result<Revision, R
 
 /// The same sentence for a revision of which the caller may read nothing.
 pub fn missing(id: &str) -> Rejection {
-    let id = describe::short(id).escape_default();
+    let id = prefix(id, describe::TEXT_BYTES_MAX).escape_default();
     Rejection::new(
         Code::NotFound,
         format!("the history has no revision `{id}`; `octeliumctl history` lists those it has"),

@@ -5,7 +5,7 @@
 //! only exchange objects that the refs don't need, of which the approver has seen nothing but their size.
 
 use octelium_actors::{approval::SHOWN_BYTES_MAX, router::Route};
-use octelium_api::why::content::size;
+use octelium_api::{text::shorten, why::content::size};
 use octelium_git::{Ancestry, Commands, Commit, FLUSH, Pack, Update};
 
 use crate::{
@@ -139,7 +139,7 @@ fn commits(commands: &Commands<'_>, ancestry: &Ancestry<'_>) -> Vec<String> {
     for Commit { id, is_tag, author, subject, .. } in ancestry.commits.iter().take(COMMITS_SHOWN_MAX) {
         let kind = if *is_tag { "Tag" } else { "Commit" };
         let id = &id[..SHORT_ID_DIGITS];
-        lines.push(format!("{kind} {id}: {} ({})", cut(subject, TEXT_BYTES_MAX), cut(author, NAME_BYTES_MAX)));
+        lines.push(format!("{kind} {id}: {} ({})", shorten(subject, TEXT_BYTES_MAX), shorten(author, NAME_BYTES_MAX)));
     }
 
     // One ref's old commit may be new to another.
@@ -159,7 +159,7 @@ fn commits(commands: &Commands<'_>, ancestry: &Ancestry<'_>) -> Vec<String> {
 
 fn summary(repository: &str, commands: &Commands<'_>, pack: &Pack, ancestry: &Ancestry<'_>) -> String {
     let named = |update: &Update<'_>| {
-        let name = cut(update.name.strip_prefix("refs/heads/").unwrap_or(update.name), NAME_BYTES_MAX);
+        let name = shorten(update.name.strip_prefix("refs/heads/").unwrap_or(update.name), NAME_BYTES_MAX);
         match update.new {
             None => format!("{name} (deleted)"),
             Some(_) if may_be_forced(update, pack) => format!("{name} (possibly forced)"),
@@ -176,14 +176,9 @@ fn summary(repository: &str, commands: &Commands<'_>, pack: &Pack, ancestry: &An
     };
 
     let commits = counted(ancestry.commits.iter().filter(|commit| !commit.is_tag).count(), "commit");
-    format!("{commits} ({}) to {refs} of {}", size(pack.bytes), cut(repository, TEXT_BYTES_MAX))
+    format!("{commits} ({}) to {refs} of {}", size(pack.bytes), shorten(repository, TEXT_BYTES_MAX))
 }
 
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-fn cut(text: &str, bytes_max: usize) -> String {
-    let (kept, rest) = text.split_at(text.floor_char_boundary(bytes_max));
-    format!("{kept}{}", if rest.is_empty() { "" } else { "…" })
 }

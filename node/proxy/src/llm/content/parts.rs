@@ -3,7 +3,10 @@
 
 use std::borrow::Cow;
 
-use octelium_api::control::{ContentPart, content_part::Kind};
+use octelium_api::{
+    control::{ContentPart, content_part::Kind},
+    text::prefix,
+};
 use octelium_llm::json::{Json, repeated};
 
 /// What a part takes beside its texts: in memory, or encoded with a message around it.
@@ -35,7 +38,7 @@ pub fn call(id: Json<'_>, name: Json<'_>, arguments: Json<'_>) -> ContentPart {
 }
 
 pub fn short(name: &str) -> String {
-    name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
+    prefix(name, NAME_BYTES_MAX).to_owned()
 }
 
 /// Empty unless it is a string.

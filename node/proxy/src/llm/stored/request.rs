@@ -2,11 +2,12 @@
 
 use std::{convert::Infallible, ops::Range};
 
+use octelium_api::text::prefix;
 use octelium_llm::references::{self, Elsewhere, Kind, Layout, Reference};
 use octelium_tokens::owned::CHARS_MIN;
 use octelium_translate::conversation::Id;
 
-use super::{Home, Opened, Owner, conversation, gemini, is_owned, not_found, response::PREFIXES, shown};
+use super::{Home, Opened, Owner, SHOWN_BYTES_MAX, conversation, gemini, is_owned, not_found, response::PREFIXES};
 use crate::respond::{Code, Rejection};
 
 /// Encrypted content is longer than any ID.
@@ -194,7 +195,7 @@ fn refusal(kind: Kind, text: &str) -> Rejection {
         // Anthropic answers 404.
         Kind::Previous if !text.starts_with("msg_") => Rejection::new(
             Code::PreviousResponseNotFound,
-            format!("Previous response with id '{}' not found.", shown(text)),
+            format!("Previous response with id '{}' not found.", prefix(text, SHOWN_BYTES_MAX)),
         ),
         _ => not_found(text),
     }

@@ -8,6 +8,7 @@ use octelium_actors::router::{
     EffectiveConfig, UpstreamAuth,
     visibility::{Shown, Visibility},
 };
+use octelium_api::text::prefix;
 use octelium_http::{
     Body, Headers, Response, memory, normalized_name,
     occupancy::{Occupancy, WhenFull},
@@ -126,9 +127,9 @@ impl Capture {
         let (mut message, mut bytes) = (Message::default(), 0);
         for (name, value) in headers.iter().filter(|(name, _)| !is_credential(*name)) {
             if let Some(name) = shown.header(name) {
-                message.headers.entry(short(&name)).or_insert_with(|| {
+                message.headers.entry(prefix(&name, SHORT_BYTES_MAX)).or_insert_with(|| {
                     let value = String::from_utf8_lossy(value);
-                    let value = if bytes < HEADERS_BYTES { truncate(&value) } else { short(&value) };
+                    let value = if bytes < HEADERS_BYTES { truncate(&value) } else { prefix(&value, SHORT_BYTES_MAX) };
                     bytes += value.len();
                     value.into()
                 });
@@ -151,10 +152,6 @@ impl Capture {
     pub(super) fn write_response(&self, out: &mut impl Members) {
         self.response.write(out, &self.visibility.response, true);
     }
-}
-
-fn short(text: &str) -> &str {
-    &text[..text.floor_char_boundary(SHORT_BYTES_MAX)]
 }
 
 impl Prefix {
