@@ -17,8 +17,7 @@ pub fn member(column: &str) -> &str {
 
 /// US dollars without rounding, with at least two decimals.
 pub fn dollars(micro_dollars: u64) -> String {
-    let fraction = format!("{:06}", micro_dollars % 1_000_000);
-    format!("{}.{:0<2}", micro_dollars / 1_000_000, fraction.trim_end_matches('0'))
+    octelium_catalog::dollars(micro_dollars, 2)
 }
 
 /// What a row counts, in the order of [`FIGURES`].

@@ -2,6 +2,7 @@
 
 mod billing;
 mod dialect;
+mod dollars;
 
 use std::sync::LazyLock;
 
@@ -9,6 +10,7 @@ use serde::Deserialize;
 
 pub use self::billing::Billing;
 pub use self::dialect::{Dialect, EffortForm, Feature, ReasoningForm};
+pub use self::dollars::{dollars, write_dollars};
 
 /// The models in LiteLLM's format, one on each line.
 pub static MODELS: &str = include_str!("../models/models.json");

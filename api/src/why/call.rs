@@ -120,6 +120,5 @@ fn budget(budget: &CallBudget) -> String {
 
 /// Without rounding, since one call often costs less than a cent.
 fn dollars(micro_dollars: u64) -> String {
-    let fraction = format!("{:06}", micro_dollars % 1_000_000);
-    format!("${}.{:0<2}", micro_dollars / 1_000_000, fraction.trim_end_matches('0'))
+    format!("${}", crate::usage::dollars(micro_dollars))
 }

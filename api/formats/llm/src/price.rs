@@ -26,25 +26,12 @@ pub fn parse_dollars(text: &str) -> Option<u64> {
 
 /// Writes an amount as US dollars, without zeros at the end.
 pub fn dollars(amount: u64) -> String {
-    let mut text = Vec::new();
-    write_dollars(&mut text, amount);
-    text.into_iter().map(char::from).collect()
+    octelium_catalog::dollars(amount, 0)
 }
 
 /// Appends the text of [`dollars`].
 pub fn write_dollars(out: &mut Vec<u8>, amount: u64) {
-    let whole = amount / MILLION;
-    let places = (0..=whole.checked_ilog10().unwrap_or(0)).rev();
-    out.extend(places.map(|place| b'0' + (whole / 10_u64.pow(place) % 10) as u8));
-
-    let mut fraction = amount % MILLION;
-    if fraction > 0 {
-        out.push(b'.');
-    }
-    while fraction > 0 {
-        out.push(b'0' + (fraction * 10 / MILLION) as u8);
-        fraction = fraction * 10 % MILLION;
-    }
+    octelium_catalog::write_dollars(out, amount, 0);
 }
 
 /// What a rate is for.

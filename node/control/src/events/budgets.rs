@@ -149,7 +149,7 @@ fn selector(budget: &RateLimit) -> String {
 fn amounts(budget: &RateLimit, used: u64) -> String {
     let limit = budget.limit;
     let cents = |micro: u64| format!("${}.{:02}", words::number(micro / 1_000_000), micro / 10_000 % 100);
-    let exact = |micro: u64| format!("${}.{:06}", micro / 1_000_000, micro % 1_000_000);
+    let exact = |micro: u64| format!("${}", octelium_api::usage::dollars(micro));
     match budget.unit() {
         Unit::MicroDollars if limit >= 100_000 => format!("{} of {}", cents(used), cents(limit)),
         Unit::MicroDollars => format!("{} of {}", exact(used), exact(limit)),
