@@ -3,15 +3,11 @@
 
 pub(crate) mod start_room;
 
-use std::{
-    fs,
-    io::Write,
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::Path,
-};
+use std::{fs, io::Write, os::unix::fs::DirBuilderExt, path::Path};
 
 use anyhow::{Context, Result, bail};
 use octelium_consensus::has_begun;
+use octelium_records::versioned;
 
 /// In the data directory: the key that seals Secrets and the cluster's keys.
 pub const SEALING_KEY: &str = "sealing.key";
@@ -63,23 +59,8 @@ pub(crate) fn make_directory(path: &Path) -> Result<()> {
 
 /// Replaces a file as a whole.
 pub(crate) fn write(path: &Path, contents: &[u8], mode: u32) -> Result<()> {
-    let temporary = path.with_extension("new");
-    // A leftover of an interrupted start may have another mode.
-    fs::remove_file(&temporary).ok();
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)
-        .with_context(|| format!("writing {}", temporary.display()))?;
-    file.write_all(contents)
-        .and_then(|()| file.sync_all())
-        .with_context(|| format!("writing {}", temporary.display()))?;
-    let renamed = fs::rename(&temporary, path).and_then(|()| match path.parent() {
-        Some(directory) => fs::File::open(directory)?.sync_all(),
-        None => Ok(()),
-    });
-    renamed.with_context(|| format!("writing {}", path.display()))
+    let written = versioned::replace_with(path, mode, &mut |file| file.write_all(contents));
+    written.with_context(|| format!("writing {}", path.display()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,12 @@ use std::{
 
 /// Ends the name of a file until it is complete.
 pub const TEMPORARY_SUFFIX: &str = ".new";
+/// The mode of a file that only its owner can read.
+pub const PRIVATE: u32 = 0o600;
 const OVERHEAD_BYTES: u64 = 16;
+
+/// Writes the contents of a new file.
+pub type Writer<'a> = &'a mut dyn FnMut(&mut File) -> io::Result<()>;
 
 /// Why a file can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -93,20 +98,27 @@ pub fn make_directory(path: &Path) -> io::Result<()> {
 
 /// Replaces a file atomically and durably, and [makes its directory](make_directory). Only its owner can read it.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    make_directory(path.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
+    replace_with(path, PRIVATE, &mut |file| file.write_all(bytes))
+}
+
+/// Replaces a file in a directory that exists, atomically and durably, with one of this mode that `write` fills.
+pub fn replace_with(path: &Path, mode: u32, write: Writer<'_>) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    make_directory(directory)?;
-    fs::rename(write_temporary(path, bytes)?, path)?;
+    let temporary = write_temporary(path, mode, write)?;
+    fs::rename(&temporary, path).inspect_err(|_| _ = fs::remove_file(&temporary))?;
     File::open(directory)?.sync_all()
 }
 
 /// Writes what is to replace `path`, and returns where it is.
-pub(crate) fn write_temporary(path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
+pub(crate) fn write_temporary(path: &Path, mode: u32, write: Writer<'_>) -> io::Result<PathBuf> {
     let mut temporary = path.to_owned();
     temporary.as_mut_os_string().push(TEMPORARY_SUFFIX);
     // A leftover may have another mode.
     fs::remove_file(&temporary).ok();
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+    if let Err(error) = write(&mut file).and_then(|()| file.sync_all()) {
+        // Half a file would keep the last space of a full disk from the log.
         fs::remove_file(&temporary).ok();
         return Err(error);
     }

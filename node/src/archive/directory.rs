@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
@@ -35,20 +34,13 @@ pub fn put(root: &Path, upload: &Upload, free_bytes_min: u64) -> io::Result<()> 
     }
 
     let path = folder.join(name);
-    let temporary = folder.join(format!("{name}{}", versioned::TEMPORARY_SUFFIX));
-    fs::remove_file(&temporary).ok(); // a leftover may have another mode
-    if let Err(error) = write(&temporary, upload.data.clone()).and_then(|()| fs::rename(&temporary, &path)) {
-        fs::remove_file(&temporary).ok();
-        return Err(error);
-    }
-    File::open(&folder)?.sync_all()?;
+    versioned::replace_with(&path, versioned::PRIVATE, &mut |file| write(file, upload.data.clone()))?;
 
     prune();
     if upload.is_probe { fs::remove_file(path) } else { Ok(()) }
 }
 
-fn write(path: &Path, data: Payload) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+fn write(file: &mut File, data: Payload) -> io::Result<()> {
     let mut unsynced_bytes = 0;
     for part in data {
         let part = part?;
@@ -59,7 +51,7 @@ fn write(path: &Path, data: Payload) -> io::Result<()> {
             unsynced_bytes = 0;
         }
     }
-    file.sync_all()
+    Ok(())
 }
 
 pub fn remedy(error: &io::Error) -> &'static str {

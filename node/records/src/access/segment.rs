@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io,
+    io::{self, Write},
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
@@ -160,7 +160,9 @@ impl Segment {
             self.note_damage(gaps);
         }
 
-        let temporary = (data != old).then(|| versioned::write_temporary(&path, &data)).transpose()?;
+        let temporary = (data != old)
+            .then(|| versioned::write_temporary(&path, versioned::PRIVATE, &mut |file| file.write_all(&data)))
+            .transpose()?;
         remove(&self.path(INDEX))?;
         // A search opens the file under this lock, so it gets the one that its index describes.
         let mut state = self.state.lock();

@@ -117,8 +117,7 @@ fn write(file: &Path, services: Option<Services>) -> Result<u64> {
         ports: ports.iter().map(port).collect(),
     });
     let bytes = serde_json::to_vec(&Contents { version: VERSION, services: services.collect() })?;
-    // Half a file would keep the last space of a full disk from the log.
-    data_dir::write(file, &bytes, 0o600).inspect_err(|_| _ = fs::remove_file(file.with_extension("new")))?;
+    data_dir::write(file, &bytes, 0o600)?;
     Ok(bytes.len() as u64)
 }
 

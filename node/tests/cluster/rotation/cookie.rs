@@ -78,7 +78,7 @@ async fn a_stolen_cookie_ends_at_the_switch_and_nothing_that_it_made_outlives_th
     let in_flight = logins.session(thief.cookies(PORTAL)[LOGIN_COOKIE].as_bytes()).await.unwrap().unwrap();
 
     // A node that can't store the new CA holds the rotation between the switch and the end of the old Sessions.
-    let obstacle = node.ca_file.with_extension("new");
+    let obstacle = node.ca_file.with_extension("pem.new");
     fs::create_dir(&obstacle).unwrap();
     // The call itself may be cut off by the switch.
     cluster.api.control().start_rotation(StartRotationRequest { id: prepared.id }).await.ok();

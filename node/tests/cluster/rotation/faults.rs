@@ -19,7 +19,7 @@ use crate::{
 const HOLDS: [(Step, &str); 4] = [
     (Step::Distribute, "sealing.key.new"),
     (Step::Introduce, "sealing.key.new"),
-    (Step::Switch, "cluster/ca.new"),
+    (Step::Switch, "cluster/ca.pem.new"),
     (Step::Retire, "sealing.key.new"),
 ];
 const JWKS: &str = "/.well-known/jwks.json";
@@ -58,7 +58,7 @@ async fn a_rotation_survives_kills_at_each_step_and_names_the_node_that_it_waits
                     && matches!(&it.pending[..], [one] if one.node == id && one.obstacle.contains(obstacle))
             }
         };
-        site.rotation(name, waits_for(if step == Step::Switch { "ca.new" } else { "sealing.key" })).await;
+        site.rotation(name, waits_for(if step == Step::Switch { "ca.pem" } else { "sealing.key" })).await;
         // In the first turn the leader is the node that has started the rotation. In the second, some nodes seal with the new key.
         let leader = leader(&site).await;
         if turn < 2 && leader != index {

@@ -1,13 +1,14 @@
 //! Keeps the outages through a restart. Nothing waits for the file: without it, a message may be repeated or an end not told.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs,
+    io::Write,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use octelium_consensus::spawn::spawn_blocking;
+use octelium_records::versioned::{PRIVATE, replace_with};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
@@ -27,7 +28,8 @@ pub async fn keep(path: PathBuf, mut stored: Vec<Outage>, mut own: watch::Receiv
     while own.wait_for(|own| own.outages != stored).await.is_ok() {
         let report = Report { outages: own.borrow().outages.clone(), ..Report::default() };
         let (path, bytes) = (path.clone(), encode(&report));
-        match spawn_blocking(move || replace(&path, &bytes)).await.unwrap_or_else(|error| Err(error.into())) {
+        let write = move || replace_with(&path, PRIVATE, &mut |file| file.write_all(&bytes));
+        match spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
             Ok(()) => stored = report.outages,
             Err(error) => {
                 tracing::debug!(%error, "the notification state of an outage can't be stored now");
@@ -35,12 +37,4 @@ pub async fn keep(path: PathBuf, mut stored: Vec<Outage>, mut own: watch::Receiv
             }
         }
     }
-}
-
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_data()?;
-    fs::rename(temporary, path)
 }
