@@ -24,6 +24,15 @@ impl Framing {
     /// The `Content-Type` of [`Self::Lines`].
     pub const LINES_TYPE: &str = "application/stream+json";
 
+    /// The events of a stream that is in memory. The last one may lack its end.
+    pub fn events(self, mut stream: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let mut position = Position::start(self);
+        std::iter::from_fn(move || {
+            let length = position.advance(stream).unwrap_or(stream.len());
+            stream.split_off(..length).filter(|event| !event.is_empty())
+        })
+    }
+
     /// The type of a Bedrock event, and the JSON of any.
     pub fn data(self, event: &[u8]) -> (&[u8], Cow<'_, [u8]>) {
         match self {

@@ -1,13 +1,13 @@
 //! Responses as LiteLLM's callers expect them: with the name that they asked for, and with its errors.
 
-use std::{ops::Range, sync::LazyLock};
+use std::{borrow::Cow, ops::Range, sync::LazyLock};
 
 use memchr::{memchr2, memmem::Finder};
 use serde_json::json;
 
 use super::table::ERRORS;
 use crate::{
-    Cause,
+    Cause, Framing,
     json::{self, Json},
     prompt::MODEL_BYTES_MAX,
 };
@@ -60,8 +60,9 @@ impl Renamer {
     /// The next whole events, if they change.
     pub fn push(&mut self, events: &[u8]) -> Option<Vec<u8>> {
         if let State::Parsing = self.state {
-            let mut lines = events.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
-            let (value, is_repeated) = lines.find_map(|data| {
+            let (value, is_repeated) = Framing::Sse.events(events).find_map(|event| {
+                // Data that was joined from several lines has no place in the stream.
+                let (_, Cow::Borrowed(data)) = Framing::Sse.data(event) else { return None };
                 let event = Json::new(data);
                 // Azure's first chunk has an empty name.
                 let is_name =

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use octelium_llm::Cause;
+use octelium_llm::{Cause, Framing};
 use serde_json::{Value, json};
 
 use crate::{llm::failed::Failed, respond::Code};
@@ -79,8 +79,8 @@ impl Probe {
             Some(Value::Array(items)) => !items.is_empty(),
             _ => false,
         };
-        let mut events = response.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
-        let is_found = if self == Self::Stream { events.any(has_it) } else { has_it(response) };
+        let mut events = Framing::Sse.events(response).map(|event| Framing::Sse.data(event).1);
+        let is_found = if self == Self::Stream { events.any(|data| has_it(&data)) } else { has_it(response) };
         if is_found {
             Ok(())
         } else {
