@@ -13,6 +13,7 @@ mod commands;
 mod config;
 mod diff;
 mod exit;
+mod fetch;
 mod files;
 mod help;
 mod input;

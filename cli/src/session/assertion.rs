@@ -4,25 +4,21 @@ use std::{
     fs::File,
     path::{Path, PathBuf},
     str::FromStr,
-    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Uri, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
+use hyper::{
+    Uri,
+    header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
+};
 use octelium_api::{auth::AuthenticateWithAssertionRequest, meta::ObjectReference, name, text};
-use octelium_tunnel::proxy::{Proxy, Traffic};
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use super::{AuthClient, Caller, Cluster, retrying};
 use crate::{
-    UsageError, config, rpc,
+    UsageError, config,
+    fetch::{self, Limits},
+    rpc,
     state::{self, LockedState},
 };
 
@@ -30,8 +26,7 @@ const VARIABLE: &str = "OCTELIUM_AUTH_ASSERTION";
 const FORMS: &str = "expected github-actions[:audience=URL], jwt:file=PATH, jwt:env=NAME or kubernetes";
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 const GITHUB_SECRET: &str = "ACTIONS_ID_TOKEN_REQUEST_TOKEN";
-const GITHUB_TIMEOUT: Duration = Duration::from_secs(30);
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
+const GITHUB_LIMITS: Limits = Limits { time: Duration::from_secs(30), body_bytes: 64 << 10 };
 
 /// Where an assertion comes from: `[PROVIDER:]KIND[:KEY=VALUE]`. It is read anew for each log-in, since platforms renew it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,8 +83,7 @@ impl Source {
             }
             Self::GithubActions(audience) => {
                 let audience = audience.clone().unwrap_or_else(|| format!("https://{domain}"));
-                let asked = tokio::time::timeout(GITHUB_TIMEOUT, Box::pin(ask_github(&audience))).await;
-                asked.context("no answer in time").flatten().context("cannot get a token from GitHub Actions")?
+                ask_github(&audience).await.context("cannot get a token from GitHub Actions")?
             }
         };
         ensure!(!token.trim().is_empty(), "the assertion is empty");
@@ -102,39 +96,19 @@ fn read_file(path: &Path) -> anyhow::Result<String> {
     Ok(text::decode(config::read_bounded(File::open(path)?)?)?)
 }
 
-/// The runner's endpoint has a public certificate, whatever CA the cluster has.
 async fn ask_github(audience: &str) -> anyhow::Result<String> {
     let given = config::variable("ACTIONS_ID_TOKEN_REQUEST_URL").zip(config::variable(GITHUB_SECRET));
     let missing = || UsageError("this isn't a job with `permissions: {id-token: write}`".to_owned());
     let (url, secret) = given.ok_or_else(missing)?;
     let escaped: String = audience.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let url: Uri = format!("{url}{}audience={escaped}", if url.contains('?') { '&' } else { '?' }).parse()?;
-    let authority = url.authority().filter(|_| url.scheme_str() == Some("https")).context("its URL isn't https")?;
-    let (host, port) = (authority.host().trim_matches(['[', ']']), authority.port_u16().unwrap_or(443));
-    let tcp = match Proxy::from_environment(Traffic::Tls, host, port).map_err(|error| UsageError(error.to_string()))? {
-        Some(proxy) => proxy.connect_to(host, port).await?,
-        None => TcpStream::connect((host, port)).await?,
-    };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let tls = TlsConnector::from(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()));
-    let stream = tls.connect(ServerName::try_from(host.to_owned())?, tcp).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let request = hyper::Request::get(url.path_and_query().map_or("/", |target| target.as_str()))
-        .header(header::HOST, authority.as_str())
-        .header(header::AUTHORIZATION, format!("Bearer {secret}"))
-        .header(header::ACCEPT, "application/json")
-        .header(header::USER_AGENT, "octelium")
-        .body(Empty::<Bytes>::new())?;
-    // The connection ends once the sender is dropped.
-    let asking = async move {
-        let response = sender.send_request(request).await?;
-        ensure!(response.status().is_success(), "it answers {}", response.status());
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        let document: serde_json::Value = serde_json::from_slice(&body.map_err(anyhow::Error::msg)?.to_bytes())?;
-        document["value"].as_str().map(str::to_owned).context("its answer has no token")
-    };
-    tokio::join!(asking, connection).0
+    ensure!(url.scheme_str() == Some("https"), "its URL isn't https");
+
+    let authorization = HeaderValue::try_from(format!("Bearer {secret}"))?;
+    let headers =
+        HeaderMap::from_iter([(AUTHORIZATION, authorization), (USER_AGENT, HeaderValue::from_static("octelium"))]);
+    let document = fetch::json(&url, headers, GITHUB_LIMITS).await?;
+    document["value"].as_str().map(str::to_owned).context("its answer has no token")
 }
 
 impl Cluster {

@@ -1,35 +1,27 @@
-//! Sends `GET` requests with the master key. It follows no redirect, and shows no response's body, which may quote a key.
+//! Sends `GET` requests with the master key.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
-use anyhow::{Context, Result, anyhow};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, StatusCode, client::conn::http1, header::HeaderValue};
-use hyper_util::rt::TokioIo;
-use octelium_api::{text, validate::url::Url};
-use octelium_tunnel::proxy::{Proxy, Traffic};
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::ServerName;
-use serde_json::Value;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-    time::timeout,
+use anyhow::{Context, Result};
+use hyper::{
+    StatusCode,
+    header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
 };
-use tokio_rustls::TlsConnector;
+use octelium_api::{text, validate::url::Url};
+use serde_json::Value;
 
-use crate::input;
+use crate::{
+    fetch::{self, Limits, Unsuccessful},
+    input,
+};
 
 const KEY_BYTES_MAX: u64 = 4 << 10;
 /// `/team/list` has no pages, and holds all keys of all teams.
-const BODY_BYTES_MAX: usize = 256 << 20;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+const LIMITS: Limits = Limits { time: Duration::from_secs(120), body_bytes: 256 << 20 };
 /// Before each repetition of a request that a busy proxy has refused.
 const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(2)];
 
-/// A response whose status isn't 200.
+/// A response whose status isn't a success.
 #[derive(Debug, thiserror::Error)]
 #[error("LiteLLM responds with {0}{advice}", advice = advice(*.0))]
 pub struct Refusal(pub StatusCode);
@@ -44,14 +36,9 @@ fn advice(status: StatusCode) -> &'static str {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
-
 pub struct Client {
     url: Url,
-    authorization: HeaderValue,
-    tls: Option<TlsConnector>,
+    headers: HeaderMap,
 }
 
 impl Client {
@@ -62,20 +49,18 @@ impl Client {
             header.with_context(|| format!("{} must hold only the master key", key_file.display()))?;
         authorization.set_sensitive(true);
 
-        let tls = (url.scheme() == "https").then(|| {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            TlsConnector::from(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()))
-        });
-        Ok(Self { url, authorization, tls })
+        let headers = HeaderMap::from_iter([
+            (AUTHORIZATION, authorization),
+            (USER_AGENT, HeaderValue::from_static("octeliumctl")),
+        ]);
+        Ok(Self { url, headers })
     }
 
     /// The JSON at this path and query.
     pub async fn get(&self, target: &str) -> Result<Value> {
         let mut pauses = PAUSES.into_iter();
         loop {
-            let result = timeout(RESPONSE_TIMEOUT, Box::pin(self.attempt(target))).await;
-            let result = result.unwrap_or_else(|_| Err(anyhow!("no response within {} s", RESPONSE_TIMEOUT.as_secs())));
+            let result = self.attempt(target).await;
             match pauses.next().filter(|_| matches!(status(&result), Some(429 | 502..=504))) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None => return result.with_context(|| format!("GET {target}")),
@@ -84,43 +69,14 @@ impl Client {
     }
 
     async fn attempt(&self, target: &str) -> Result<Value> {
-        let stream = timeout(CONNECT_TIMEOUT, self.connect()).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        let stream = stream.with_context(|| format!("cannot connect to {}", self.url.authority()))?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // People paste the base URL of their SDK.
         let prefix = self.url.path().trim_end_matches('/').trim_end_matches("/v1");
-        let request = Request::get(format!("{prefix}{target}"))
-            .header("host", self.url.authority())
-            .header("user-agent", "octeliumctl")
-            .header("authorization", &self.authorization)
-            .body(Empty::<Bytes>::new())?;
+        let url = format!("{}://{}{prefix}{target}", self.url.scheme(), self.url.authority()).parse()?;
 
-        let exchange = async move {
-            let response = sender.send_request(request).await?;
-            if response.status() != StatusCode::OK {
-                return Err(Refusal(response.status()).into());
-            }
-            let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
-            let body = body.map_err(|error| anyhow!("the response is incomplete: {error}"))?.to_bytes();
-            serde_json::from_slice(&body).context("the response is no JSON")
-        };
-        // The connection ends with the exchange, which also gets its errors.
-        tokio::join!(exchange, connection).0
-    }
-
-    async fn connect(&self) -> Result<Box<dyn Stream>> {
-        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let port = self.url.port_or_known_default().unwrap_or_default();
-        // Without TLS, a forward proxy would read the master key.
-        let Some(tls) = &self.tls else { return Ok(Box::new(TcpStream::connect((host, port)).await?)) };
-        let tcp = match Proxy::from_environment(Traffic::Tls, host, port)? {
-            Some(proxy) => proxy.connect_to(host, port).await?,
-            None => TcpStream::connect((host, port)).await?,
-        };
-        tcp.set_nodelay(true)?;
-
-        let stream = tls.connect(ServerName::try_from(host.to_owned())?, tcp).await;
-        Ok(Box::new(stream.map_err(|error| anyhow!("{error}; for a private CA, set SSL_CERT_FILE"))?))
+        fetch::json(&url, self.headers.clone(), LIMITS).await.map_err(|error| match error.downcast() {
+            Ok(Unsuccessful(status)) => Refusal(status).into(),
+            Err(error) => error,
+        })
     }
 }
 
