@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 
 mod workspace {
+    mod formats;
     mod tiers;
 }
 
