@@ -198,7 +198,7 @@ fn take_keys(node: &Node, memory: &mut Memory, base: &str, notes: &mut Vec<Strin
         let name = providers::secret_name(provider);
         let exists = stored(node, Kind::Secret, &name).is_some();
         let mut is_served = exists && memory.versions.contains_key(&format!("{}/{name}", Kind::Secret));
-        match providers::find(provider, base, |text| node.control.token_keys().is_token(text)) {
+        match providers::find(provider, base, |text| node.control.is_token(text)) {
             None => {}
             Some((variable, Err(reason))) => notes.push(format!("Didn't take {variable}: {reason}.")),
             Some((variable, Ok(found))) if !memory.is_untouched(node, Kind::Secret, &name) => {

@@ -123,7 +123,7 @@ mod mcp {
 mod migration {
     mod dialect;
     mod importer;
-    mod keys;
+    pub mod keys;
     mod native;
     mod objects;
     mod ollama;

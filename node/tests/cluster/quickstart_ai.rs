@@ -9,6 +9,7 @@ use crate::{
         process::Quickstart,
         quickstart_ai::{Gateway, chat},
     },
+    migration::keys::{LITELLM, credential, import},
     ports::{free, reserve},
     support::{
         api::{by_name, deletion},
@@ -216,6 +217,10 @@ async fn keys_are_taken_from_the_environment_and_never_shown() {
         secret.into_inner().metadata.unwrap().resource_version
     };
     let (key, before) = (first.key(), version(&first).await);
+    let api = first.quickstart.api(&data).await;
+    api.apply(&[credential("imported")]).await;
+    import(&api, &[("imported", LITELLM)], false).await.unwrap();
+    drop(api);
     first.quickstart.stop().await;
 
     // The shell in which the printed lines were pasted, and that has more keys by now.
@@ -223,9 +228,11 @@ async fn keys_are_taken_from_the_environment_and_never_shown() {
         ("OPENAI_API_KEY", key.as_str()),
         ("ANTHROPIC_API_KEY", "dummy-of-anthropic"),
         ("GEMINI_API_KEY", "dummy-of-google"),
+        ("MISTRAL_API_KEY", LITELLM),
     ];
     let second = Gateway::start(&data, &environment, &[]).await;
     second.says("Didn't take OPENAI_API_KEY: it holds a key of a gateway");
+    second.says("Didn't take MISTRAL_API_KEY: it holds a key of a gateway");
     assert!(second.exports.contains("export GOOGLE_GEMINI_BASE_URL="));
     second.says("You said");
     assert_eq!((second.key(), version(&second).await), (key, before));

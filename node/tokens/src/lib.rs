@@ -195,11 +195,6 @@ impl TokenKeys {
         Ok(token)
     }
 
-    /// Whether `text` has the form of a token, of this cluster or of another.
-    pub fn is_token(&self, text: &str) -> bool {
-        self.verify(text, TokenKind::Access, 0) != Err(TokenError::Malformed)
-    }
-
     /// Whether there is a key to sign with.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()

@@ -2,6 +2,7 @@
 //!
 //! Errors tell a caller nothing about Users and Credentials before it has proven who it is.
 
+pub mod access_token;
 pub mod credential;
 pub mod generate;
 pub mod import;

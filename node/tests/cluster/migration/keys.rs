@@ -23,7 +23,7 @@ use crate::support::{
 };
 
 const KONG: &str = "62eb165c070a41d5c1b58d9d3d725ca1";
-const LITELLM: &str = "sk-Kq3_x7Zr-0aBcDeFgHiJkL";
+pub const LITELLM: &str = "sk-Kq3_x7Zr-0aBcDeFgHiJkL";
 /// Like Tyk's, it begins as a JWT does.
 const TYK: &str = "eyJvcmciOiI1ZTlk/+IiwiaWQiOiJhYmMifQ==";
 const SHORT: &str = "sk-1234";
@@ -32,13 +32,13 @@ fn sha256(key: &str) -> String {
     Vec::from_iter(digest(&SHA256, key.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}"))).concat()
 }
 
-fn credential(name: &str) -> Value {
+pub fn credential(name: &str) -> Value {
     let end = Timestamp::from(SystemTime::now() + Duration::from_secs(3600)).to_string();
     let spec = json!({ "type": "API_KEY", "user": "root", "expiresAt": end, "scope": { "mayAdminister": true } });
     resource("Credential", name, spec)
 }
 
-async fn import(api: &Api, keys: &[(&str, &str)], dry_run: bool) -> Result<Vec<State>, Status> {
+pub async fn import(api: &Api, keys: &[(&str, &str)], dry_run: bool) -> Result<Vec<State>, Status> {
     let keys = keys.iter().map(|(name, key)| ImportedKey { name: (*name).to_owned(), sha256: sha256(key) }).collect();
     let response = api.control().import_keys(ImportKeysRequest { keys, dry_run, again: false }).await?;
     Ok(response.get_ref().results.iter().map(|result| result.state()).collect())

@@ -22,7 +22,7 @@ use octelium_consensus::{
     },
 };
 use octelium_tokens::{
-    Token, generate_key,
+    generate_key,
     imported::{Peppers, record},
     seal,
 };
@@ -65,12 +65,6 @@ struct Wanted {
 struct Survey {
     results: Vec<ImportedKeyResult>,
     new: Vec<Wanted>,
-}
-
-/// The token that `text` stands for, if it is an imported key.
-pub fn token(store: &Store, text: &str) -> Option<Token> {
-    let state = store.state();
-    Peppers::of(&state, &store.sealing).token(&state, text)
 }
 
 /// Imports all keys of the request that are new, or none.

@@ -7,11 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use octelium_actors::sessions::{SessionEntry, entry::LiveToken};
 use octelium_api::{Kind, Object, control::ConsoleLink, level::Level};
-use octelium_tokens::{TokenKind, sealer::Sealer};
+use octelium_tokens::sealer::Sealer;
 use tonic::Code;
 
 use super::{Logins, Once, Reason, Refusal};
-use crate::{ClientInfo, change::rejection::Rejection};
+use crate::{ClientInfo, change::rejection::Rejection, identity::auth::access_token};
 
 const LINK: &[u8] = b"console link";
 const COOKIE: &[u8] = b"console cookie";
@@ -80,7 +80,7 @@ impl Logins {
 
     /// A link that can be opened within `life`, for a program that runs the node itself.
     pub fn console_link(&self, access_token: &str, life: Duration) -> Option<String> {
-        let token = self.0.token_keys().verify(access_token, TokenKind::Access, self.now_unix()).ok()?;
+        let token = access_token::verify(&self.0, access_token, self.now_unix()).ok()?;
         self.link(CallingToken { session: token.subject, id: token.id }, life).ok()
     }
 

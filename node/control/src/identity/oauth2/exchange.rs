@@ -4,7 +4,6 @@
 use http::StatusCode;
 use octelium_actors::sessions::gate;
 use octelium_api::{Object, control::CreateTaskRequest, duration, meta::ObjectReference, name};
-use octelium_tokens::TokenKind;
 use serde_json::{Value, json};
 use tonic::Code;
 use url::{Url, form_urlencoded};
@@ -14,7 +13,7 @@ use crate::{
     Inner,
     change::rejection::Rejection,
     identity::{
-        auth::PrivateCause,
+        auth::{PrivateCause, access_token},
         caller_view::route,
         login::{CallingToken, Logins},
         tasks::{self, Parent, Started},
@@ -212,8 +211,8 @@ async fn holder(
         }
     };
     let no_leader = |rejection: Rejection| unavailable(&rejection.to_string());
-    let imported = crate::identity::auth::import::token(&inner.store, text);
-    let found = if text.contains('.') && imported.is_none() {
+    let verified = access_token::verify(inner, text, now_unix);
+    let found = if text.contains('.') && verified.is_err() {
         if !inner.throttle.slow_down(call.from, now_unix).await {
             return Err(error_response(StatusCode::TOO_MANY_REQUESTS, "temporarily_unavailable"));
         }
@@ -224,8 +223,7 @@ async fn holder(
             Err(refused) => return Err(invalid(refused.refusal.to_string())),
         }
     } else {
-        let token = imported.map_or_else(|| inner.token_keys().verify(text, TokenKind::Access, now_unix), Ok);
-        let token = token.map_err(|error| invalid(error.to_string()))?;
+        let token = verified.map_err(|error| invalid(error.to_string()))?;
         inner.store.catch_up_views().await.map_err(no_leader)?;
         Parent::of(inner, CallingToken { session: token.subject, id: token.id })
     };

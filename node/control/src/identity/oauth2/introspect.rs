@@ -21,7 +21,7 @@ use super::{Call, ErrorResponse, invalid_client, invalid_request, known_client};
 use crate::{
     Inner,
     change::clock::Now,
-    identity::auth::{credential::VerifiedCredential, scope, session},
+    identity::auth::{access_token, credential::VerifiedCredential, scope, session},
 };
 
 /// Answers about the token in the form. `is_authorized`: the caller may ask about every token; otherwise it must be a client,
@@ -40,10 +40,8 @@ pub fn introspect(inner: &Inner, mut call: Call<'_>, is_authorized: bool) -> Res
 }
 
 fn active(inner: &Inner, text: &str, own: Option<&VerifiedCredential>, now: Now) -> Option<Value> {
-    let keys = inner.token_keys();
-    let verify = |kind| keys.verify(text, kind, now.unix()).ok();
-    let imported = || crate::identity::auth::import::token(&inner.store, text);
-    let token = verify(TokenKind::Access).or_else(|| verify(TokenKind::Refresh)).or_else(imported)?;
+    let as_refresh_token = |_| inner.token_keys().verify(text, TokenKind::Refresh, now.unix());
+    let token = access_token::verify(inner, text, now.unix()).or_else(as_refresh_token).ok()?;
     let entry = inner.store.views.sessions.get(token.subject)?;
     let Object::Session(session) = &entry.session.stored().object else { return None };
     let status = session.status.as_ref()?;

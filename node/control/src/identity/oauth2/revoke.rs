@@ -15,7 +15,7 @@ use super::{Call, Client, ErrorResponse, invalid_client, invalid_request, known_
 use crate::{
     Inner,
     change::plan::Actor,
-    identity::auth::{LoginError, session::is_task},
+    identity::auth::{LoginError, access_token, session::is_task},
 };
 
 /// Ends the token in the form. One that isn't worth anything is ended already.
@@ -28,12 +28,10 @@ pub async fn revoke(inner: &Inner, mut call: Call<'_>) -> Result<(), ErrorRespon
         None => None,
     };
     let text = call.form.remove("token").ok_or_else(|| invalid_request("`token` is missing"))?;
-    let keys = inner.token_keys();
     // What only a wrong clock calls expired would come back.
     let now = inner.store.now().confirmed().unix();
-    let verify = |kind| keys.verify(&text, kind, now).ok();
-    let imported = || crate::identity::auth::import::token(&inner.store, &text);
-    let Some(token) = verify(TokenKind::Access).or_else(|| verify(TokenKind::Refresh)).or_else(imported) else {
+    let as_refresh_token = |_| inner.token_keys().verify(&text, TokenKind::Refresh, now);
+    let Ok(token) = access_token::verify(inner, &text, now).or_else(as_refresh_token) else {
         return Ok(());
     };
 
