@@ -18,6 +18,43 @@ use octelium_policy::{Policy, Value};
 use super::{Compiled, selection::Selection, uses::Basis};
 use crate::{change::plan::key, identity::auth::credential};
 
+/// What the resources of a kind have to do with access.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Relevance {
+    /// They are a User's ways in, and may have policies of their own.
+    Way,
+    /// Their policies follow a User, whatever the way in.
+    Holder,
+    /// They decide in another manner who reaches what.
+    Setting,
+    /// No review differs by them.
+    None,
+}
+
+impl Relevance {
+    /// Reviews and comparisons take their lists of kinds from here.
+    pub fn of(kind: Kind) -> Self {
+        match kind {
+            Kind::Credential | Kind::Session | Kind::Device => Self::Way,
+            Kind::User | Kind::Group => Self::Holder,
+            Kind::Service | Kind::Namespace | Kind::Policy | Kind::IdentityProvider | Kind::ClusterConfig => {
+                Self::Setting
+            }
+            Kind::Secret
+            | Kind::Config
+            | Kind::Authenticator
+            | Kind::Budget
+            | Kind::Notifier
+            | Kind::Region
+            | Kind::Gateway => Self::None,
+        }
+    }
+
+    pub fn kinds(self) -> impl Iterator<Item = Kind> {
+        Kind::ALL.iter().copied().filter(move |kind| Self::of(*kind) == self)
+    }
+}
+
 /// The default is any Session of the User.
 #[derive(Default)]
 pub struct Way {
@@ -46,7 +83,7 @@ impl Way {
 }
 
 pub fn of(compiled: &Compiled, selection: &Selection, user: &UserEntry) -> Vec<Way> {
-    let kinds = [Kind::Credential, Kind::Session, Kind::Device].into_iter();
+    let kinds = Relevance::Way.kinds();
     let owned = kinds.flat_map(|kind| candidates(&compiled.state, kind, &user.reference.uid)).map(|row| row.read());
     let mut all: Vec<_> = owned.filter_map(|stored| way(compiled, selection, user, &stored.object)).collect();
     all.sort_by(|one, other| one.key.cmp(&other.key));

@@ -37,13 +37,11 @@ use octelium_policy::Policy;
 use super::{likeness::sift, touched::Touched};
 use crate::{
     change::rules::service_spec,
-    explain::review::{Compiled, grants::behind_tools},
+    explain::review::{Compiled, grants::behind_tools, ways::Relevance},
 };
 
 /// With more, searching would cost as much as reviewing everybody.
 const SERVICES_MAX: usize = 64;
-/// The kinds whose policies follow a caller.
-const CALLERS: [Kind; 5] = [Kind::Group, Kind::User, Kind::Credential, Kind::Session, Kind::Device];
 
 pub enum Audience {
     /// Not even those whom a provider might bring.
@@ -84,8 +82,8 @@ pub fn of(both: &[Compiled; 2], touched: &Touched, cache: &PolicyCache, deadline
             found.add(&row.read().object);
         }
     }
-    for stored in CALLERS.into_iter().flat_map(|kind| state.rows_with_term(kind, Term::Policies)).map(|row| row.read())
-    {
+    let callers = Relevance::Holder.kinds().chain(Relevance::Way.kinds());
+    for stored in callers.flat_map(|kind| state.rows_with_term(kind, Term::Policies)).map(|row| row.read()) {
         reach::check(deadline)?;
         if policies_on(state, cache, &stored.object).iter().any(|policy| edits.iter().any(|edit| edit.bears_on(policy)))
         {

@@ -24,14 +24,13 @@ use octelium_consensus::{
 };
 use octelium_policy::{Origin, Policy};
 
-use crate::explain::review::{Compiled, ways};
-
-/// The kinds of a User's ways in.
-const WAYS: [Kind; 3] = [Kind::Credential, Kind::Session, Kind::Device];
+use crate::explain::review::{
+    Compiled,
+    ways::{self, Relevance},
+};
 
 pub fn bears_on_access(kind: Kind) -> bool {
-    use Kind::{ClusterConfig, Group, IdentityProvider, Namespace, Policy, Service, User};
-    WAYS.contains(&kind) || [ClusterConfig, Group, IdentityProvider, Namespace, Policy, Service, User].contains(&kind)
+    Relevance::of(kind) != Relevance::None
 }
 
 /// All by name, but for `owners`.
@@ -102,7 +101,7 @@ impl Touched {
             touched.users.insert(user.object.name().to_owned());
             touched.owners.extend(causes.has_edition.then(|| user.object.uid().to_owned()));
         }
-        for way in WAYS.into_iter().flat_map(|kind| causes.ways(states, kind)).map(|row| row.read()) {
+        for way in Relevance::Way.kinds().flat_map(|kind| causes.ways(states, kind)).map(|row| row.read()) {
             reach::check(deadline)?;
             let after = &after.clone();
             if causes.touch_way(after, &way.object) {
@@ -135,8 +134,10 @@ impl Touched {
                 let [old, new] = states.map(|state| Standing::of(state, object.uid()));
                 causes.makers.extend((old != new && old != Standing::Deleted).then(|| object.uid()));
             }
-            kind if WAYS.contains(&kind) => self.add_way(states, object),
-            _ => {}
+            kind if Relevance::of(kind) == Relevance::Way => self.add_way(states, object),
+            // `between` compares its settings.
+            Kind::ClusterConfig => {}
+            kind => debug_assert!(!bears_on_access(kind), "say here whom a changed {kind} touches"),
         }
     }
 
