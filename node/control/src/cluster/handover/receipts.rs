@@ -53,10 +53,24 @@ impl Receipts {
     }
 }
 
+/// The stores that a node hands over, each with the data that is lost if the node leaves no receipt.
+fn stores() -> impl Iterator<Item = (StoreKind, Data)> {
+    let all = (0..).map_while(|number: i32| Data::try_from(number).ok());
+    all.filter_map(|data| match data {
+        Data::Records => Some((StoreKind::Records, data)),
+        Data::Statistics => Some((StoreKind::Statistics, data)),
+        Data::LastUses => Some((StoreKind::LastUses, data)),
+        // These are in the store of records.
+        Data::ArchivedRecords | Data::UnarchivedRecords | Data::Bodies => None,
+        // Other nodes have copies of conversations. Prompts and the output of `accessLog` stay behind.
+        Data::Conversations | Data::Content | Data::AccessLog => None,
+    })
+}
+
 /// This node's receipt.
 pub async fn write(inner: &Arc<Inner>, are_uses_saved: bool) -> Receipt {
     let mut remainder = BTreeMap::<Data, Gap>::new();
-    for kind in [StoreKind::Records, StoreKind::Statistics] {
+    for (kind, _) in stores() {
         for gap in on_disk(inner, kind, |store| Ok(store.remainder())).await.unwrap_or_default() {
             remainder.entry(gap.data()).and_modify(|known| known.join(&gap)).or_insert(gap);
         }
@@ -92,7 +106,7 @@ async fn settle(inner: &Arc<Inner>, node: u64) {
         keeper = keeper.max(Some((response.is_witness, !response.is_leaving(), id)));
         receipt = receipt.or(response.receipt);
     }
-    let everything = || [Data::Records, Data::Statistics, Data::LastUses].map(all_of).into();
+    let everything = || stores().map(|(_, data)| all_of(data)).collect();
     let receipt = receipt.unwrap_or_else(|| Receipt { node, remainder: everything(), gaps: Vec::new() });
     let are_uses_saved = receipt.remainder.iter().all(|gap| gap.data() != Data::LastUses);
 
