@@ -212,3 +212,80 @@ impl ReferrerSearch {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use octelium_api::{
+        core::{User, credential},
+        validate::{OnDelete, TextClass, text_class},
+    };
+    use octelium_consensus::{Command, Expected, Outcome, Write, state::apply};
+    use prost::Message;
+    use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
+
+    use super::*;
+
+    /// The paths through the last field of `path` to each field that names a resource.
+    fn paths_to_names(path: Vec<FieldDescriptor>) -> Vec<Vec<FieldDescriptor>> {
+        let (last, above) = path.split_last().unwrap();
+        match last.kind().as_message() {
+            Some(_) if above.contains(last) => Vec::new(),
+            Some(message) => {
+                message.fields().flat_map(|field| paths_to_names([&path[..], &[field]].concat())).collect()
+            }
+            None => Vec::from_iter(matches!(text_class(last), Some(TextClass::Name(..))).then_some(path)),
+        }
+    }
+
+    fn holder_of(kind: Kind, path: &[FieldDescriptor], name: &str) -> Object {
+        let resource = path.iter().rfold(Value::String(name.to_owned()), |value, field| {
+            let mut message = DynamicMessage::new(field.parent_message().clone());
+            message.set_field(field, if field.is_list() { Value::List(vec![value]) } else { value });
+            Value::Message(message)
+        });
+        kind.decode(&resource.as_message().unwrap().encode_to_vec()).unwrap()
+    }
+
+    fn store(state: &mut State, mut object: Object, name: &str) {
+        name.clone_into(&mut object.metadata_mut().name);
+        name.clone_into(&mut object.metadata_mut().uid);
+        if let Object::Credential(key) = &mut object
+            && let Some(user) = key.spec.as_ref().and_then(|spec| state.by_name(Kind::User, &spec.user))
+        {
+            key.status = Some(credential::Status { user_ref: Some(user.object.reference()), ..Default::default() });
+        }
+
+        let index = state.index() + 1;
+        let write = Write::Put { object: object.into(), expected: Expected::Absent, sealed: None };
+        assert_eq!(apply(state, index, &Command::new(1, vec![write])), Outcome::Applied { index });
+    }
+
+    #[test]
+    fn an_indexed_resource_is_found_by_each_name_in_it() {
+        let mut missed = Vec::new();
+        for &kind in Kind::ALL.iter().filter(|kind| is_indexed(**kind)) {
+            for path in paths_to_names(vec![kind.descriptor().get_field_by_name("spec").unwrap()]) {
+                let Some(TextClass::Name(named, on_delete)) = path.last().and_then(text_class) else { unreachable!() };
+                let name = if named == Kind::Service { "named.default" } else { "named" };
+                let holder = holder_of(kind, &path, name);
+                let mut state = State::default();
+                store(&mut state, User::default().into(), "named");
+                store(&mut state, holder.clone(), "holder");
+
+                let search = ReferrerSearch::new([(named, name.to_owned())].iter());
+                let is_found = search.rows(&state, kind).iter().any(|row| row.read().object.name() == "holder");
+                let is_guarded = search.is_among_referrers(kind) && search.may_refer(&holder);
+                if !is_found || on_delete == OnDelete::Restrict && !is_guarded {
+                    missed.push(format!("{kind} {}", Vec::from_iter(path.iter().map(FieldDescriptor::name)).join(".")));
+                }
+            }
+        }
+
+        missed.sort();
+        assert_eq!(
+            missed,
+            ["Credential spec.payer", "Credential spec.scope.services", "User spec.payer"],
+            "a deletion would overlook a field: give it a term in consensus/src/state/terms.rs, and ask for that in `ReferrerSearch`"
+        );
+    }
+}
