@@ -12,7 +12,7 @@ use octelium_consensus::State;
 use octelium_policy::Origin;
 
 use self::world::{SESSIONS, World, jwt, uid, uncached};
-use super::{SessionEntry, Sessions, publisher::Publisher, table};
+use super::{SessionEntry, Sessions, UserEntry, publisher::Publisher, table};
 use crate::policies::PolicyCache;
 
 fn start(state: &State, bytes_max: usize) -> (Arc<Sessions>, Publisher) {
@@ -24,24 +24,70 @@ fn number(name: &str) -> u128 {
     uid(Kind::Session, name).as_u128()
 }
 
-/// All that decisions read of it.
+/// All that decisions and records read of it. The patterns have no `..`, so that a new field is compared too: what it reads of the
+/// state must change in `world`, and be one of the entry's dependencies.
 fn describe(entry: &SessionEntry) -> String {
-    let user = &entry.user;
-    let policies = entry.policies.iter().chain(&user.policies).map(|policy| {
+    let SessionEntry {
+        uid,
+        reference,
+        user,
+        principal,
+        state,
+        kind,
+        expires_unix,
+        is_locked,
+        authenticator_action,
+        scopes,
+        tokens,
+        credential,
+        is_provider_off,
+        device,
+        task,
+        session,
+        policies,
+        reads,
+        // These follow from the Session, or tell of the entry's own past.
+        key: _,
+        last_use: _,
+        connection: _,
+        bearer: _,
+        budgets_index: _,
+        was_hit: _,
+    } = entry;
+    let UserEntry {
+        user,
+        teams,
+        groups,
+        standing,
+        team_names,
+        belongs_to_team,
+        policies: of_user,
+        // These follow from the User, except that `assert_current` checks the sizes.
+        reference: _,
+        uid_number: _,
+        kind: _,
+        ledger_uid: _,
+        account_key: _,
+        group_sizes: _,
+        is_cached: _,
+    } = &**user;
+
+    let policies = policies.iter().chain(of_user).map(|policy| {
         let owner = match &**policy.origin() {
             Origin::Named(owner) | Origin::Inline { owner, .. } => &owner.uid,
             Origin::BuiltIn(reason) => reason,
         };
         (owner, policy.digest(), policy.team(), policy.is_grant())
     });
-    let device = entry.device.as_ref().map(|it| it.device.stored());
-    let own = [entry.session.stored(), user.user.stored()].into_iter().chain(device);
-    let versions = own.chain(user.groups.stored()).chain(&*user.teams).map(|it| it.object.resource_version());
+    let device = device.as_ref().map(|it| it.device.stored());
+    let own = [session.stored(), user.stored()].into_iter().chain(device);
+    let versions = own.chain(groups.stored()).chain(&**teams).map(|it| it.object.resource_version());
 
-    let gates = (entry.state, entry.is_locked, entry.is_provider_off, entry.expires_unix, &entry.tokens);
-    let principal = (entry.principal.standing(), &entry.principal.makers, &entry.credential);
-    let task = entry.task.as_ref().map(|task| (task.version, task.has_actor_left));
-    format!("{:?} {:?} {gates:?} {principal:?} {task:?}", Vec::from_iter(policies), Vec::from_iter(versions))
+    let gates = (state, kind, is_locked, is_provider_off, authenticator_action, expires_unix, scopes, tokens);
+    let principal = (principal.standing(), &principal.makers, credential, standing, team_names, belongs_to_team);
+    let task = task.as_ref().map(|task| (task.version, task.has_actor_left));
+    let read = (Vec::from_iter(policies), Vec::from_iter(versions), reads);
+    format!("{uid} {} {read:?} {gates:?} {principal:?} {task:?}", reference.name)
 }
 
 fn assert_current(view: &Sessions, state: &State, policies: &Arc<PolicyCache>, name: &str, at: &str) {
