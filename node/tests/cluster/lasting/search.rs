@@ -1,18 +1,20 @@
 //! Searching past records.
 
+use std::{collections::HashSet, mem::discriminant, ops::ControlFlow};
+
 use chrono::{Duration, SecondsFormat, Utc};
 use octelium_api::control::{
     AccessLogFilter, ExplainDecisionRequest, Explanation, ReadAccessLogRequest, ReadAccessLogResponse,
     ReplayAccessLogRequest, access_log_filter::View,
 };
-use octelium_records::access::{Settings, Share, Store};
+use octelium_records::access::{Query, Settings, Share, Store, Term};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use crate::{
     fixtures::{
         llm::Ctl,
-        teams::{open_service, team},
+        teams::{key, open_service, team},
     },
     support::{
         api::{Api, deletion},
@@ -200,4 +202,76 @@ async fn after_a_restart_everyone_finds_what_is_theirs_and_namesakes_nothing() {
 
     let namesake = root.with(&person(&root, "ann", &[]).await);
     assert_eq!(why(&namesake, &failed).await.unwrap_err().code(), Code::PermissionDenied);
+}
+
+/// The terms that a record must be found by, as a parser of JSON reads them.
+fn terms_of(record: &Value) -> Vec<Term<'_>> {
+    let text = |pointer| record.pointer(pointer).and_then(Value::as_str);
+    let has = |pointer| record.pointer(pointer).is_some();
+    let is_administration = text("/entry/common/serviceRef/name").map(|name| name == "default.octelium-api");
+    let status = record.pointer("/entry/info/http/response/code").and_then(Value::as_u64);
+    let all = [
+        text("/metadata/id").map(Term::Id),
+        text("/upstreamRequestId").map(Term::Id),
+        text("/entry/common/userRef/name").map(Term::User),
+        text("/entry/common/serviceRef/name").map(Term::Service),
+        text("/entry/common/namespaceRef/uid").map(Term::Team),
+        text("/team/uid").map(Term::Team),
+        text("/entry/info/llm/model/requested").map(Term::Model),
+        text("/entry/info/llm/model/effective").map(Term::Model),
+        text("/entry/info/llm/model/requested").map(|name| Term::ModelPrefix(&name[..4])),
+        text("/task/id").map(Term::Task),
+        text("/task/name").map(Term::Task),
+        text("/task/parents/0/name").map(Term::Task),
+        text("/key/name").map(Term::Key),
+        has("/task/start").then_some(Term::TaskStart),
+        (text("/entry/common/status") == Some("DENIED")).then_some(Term::Denied),
+        (status >= Some(400)).then_some(Term::Failed),
+        has("/shadow").then_some(Term::Shadow),
+        is_administration.map(|is_so| if is_so { Term::Administration } else { Term::Ordinary }),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// A search also reads the recent records in memory, which would hide an index that no longer understands their format.
+#[tokio::test]
+async fn the_index_finds_what_a_node_records_by_each_term() {
+    let (gateway, upstream) = (Gateway::start().await, Upstream::start(refusing).await);
+    let ai = gateway.service("ai", json!({ "models": [model("smart", &["oai/gpt-ok"])] }));
+    let shadow = with(rule("DENY", "true"), json!({ "isShadow": true }));
+    let rules = only(&[rule("ALLOW", "ctx.request.http.path == '/open'"), shadow]);
+    gateway.apply(&[ai, service("shop", &upstream.url(), rules)]).await;
+    let key = key(&gateway.api, "ci", json!({})).await.unwrap();
+    let outer = gateway.api.task(&key, json!({ "name": "outer" })).await;
+    let inner = gateway.api.task(&outer.token, json!({ "name": "inner" })).await;
+
+    for (path, status) in [("/open", 400), ("/closed", 403)] {
+        let exchange = gateway.call(get("shop", path).token(&inner.token)).await;
+        assert_eq!(exchange.status, status);
+    }
+    gateway.record(&gateway.ask(&chat("smart")).await).await;
+    let is_complete = |log: &String| ["/open", "/closed", r#""start":{"#].iter().all(|part| log.contains(part));
+    let log = until("the records", async || Some(gateway.nodes[0].read("access.log")).filter(is_complete)).await;
+    let lines: Vec<_> = log.split_inclusive('\n').filter(|line| line.ends_with('\n')).collect();
+
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::new(Settings::new(directory.path()));
+    store.close_now().unwrap();
+    lines.iter().for_each(|line| store.push(Share::default(), line.as_bytes()));
+    store.close_now().unwrap();
+
+    let records: Vec<Value> = lines.iter().map(|line| line.parse().unwrap()).collect();
+    let mut kinds = HashSet::new();
+    for (line, record) in lines.iter().zip(&records) {
+        for term in terms_of(record) {
+            let mut is_found = false;
+            store.search(&Query { terms: vec![vec![term]], ..Query::default() }, &mut |_, found| {
+                is_found |= found.trim_ascii_end() == line.trim_end().as_bytes();
+                ControlFlow::Continue(())
+            });
+            assert!(is_found, "node/records/src/access/terms.rs must learn to find {term:?} in {line}");
+            kinds.insert(discriminant(&term));
+        }
+    }
+    assert_eq!(kinds.len(), 14, "a member has moved: change `terms_of` and node/records/src/access/terms.rs");
 }
