@@ -33,6 +33,8 @@ OLD=$(octeliumctl create key bob-laptop --user bob --expire-in 90d --budget 2/da
 stop quickstart
 start_cluster
 resource ClusterConfig default '{session: {workload: {maxPerUser: 88}}}'
+resources() { octeliumctl export | awk '/^kind:/ { kind = $2 } /^  name:/ { print kind "/" $2 }' | sort; }
+resources >own.txt
 
 # after: octeliumctl restore
 expect 'Service `open.default` is disabled'
@@ -42,6 +44,10 @@ expect 'octeliumctl create key bob-laptop --rotate'
 python3 /repository/node/tests/book/accept_invitation.py "$(grep /invite# "$OUTPUT")" >console.html
 grep -q /console/cluster console.html
 cmp ca.pem /var/lib/octelium/ca.pem
+# A resource too many is a demo that restore/quickstart/demos.rs doesn't know.
+moved=(Budget/{bob-laptop,daily-budget} Credential/bob-laptop Group/{ai-users,developers} Namespace/search Policy/ai-users Secret/own
+    Service/{ai,open,orders}.default User/{ann,bob})
+diff <(resources | comm -13 own.txt -) <(printf '%s\n' "${moved[@]}" | sort)
 octeliumctl export >moved.yaml
 test "$(grep -cE 'demo|welcome|build-bot|ai-agent|\badmin\b|name: tools' moved.yaml || true)" = 0
 test "$(grep -cE 'maxPerUser: (77|88)|explicitAdministrators: true|name: search|isDisabled: true' moved.yaml)" = 6
