@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on may stop; clippy.toml exempts only the test functions")]
 
 mod workspace {
+    mod fields;
     mod formats;
     mod tiers;
+    mod uses;
 }
 
 use std::{
