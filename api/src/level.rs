@@ -57,7 +57,7 @@ impl Level {
     pub const IMPORTS: Self = Self(23);
     /// More of the short form, such as open routes and lists of upstreams, and edits and compression of responses.
     pub const APPLICATIONS: Self = Self(24);
-    /// Egress Services, requirements for writes, voice and A2A.
+    /// Egress Services, requirements for writes, voice and A2A. Release 0.6.0 has this level.
     pub const AGENTS: Self = Self(25);
     /// This program's level.
     pub const CURRENT: Self = Self::AGENTS;
@@ -74,8 +74,11 @@ pub struct Release {
 
 impl Release {
     /// The oldest first. Those before lack the ledger and owned IDs, which must not wait for an administrator.
-    const ALL: [Self; 2] =
-        [Self { version: "0.4.0", level: Level::NOTIFIERS }, Self { version: "0.5.0", level: Level::TASKS }];
+    const ALL: [Self; 3] = [
+        Self { version: "0.4.0", level: Level::NOTIFIERS },
+        Self { version: "0.5.0", level: Level::TASKS },
+        Self { version: "0.6.0", level: Level::AGENTS },
+    ];
 
     /// The oldest that opens a cluster of this level.
     pub fn opening(level: Level) -> Option<Self> {

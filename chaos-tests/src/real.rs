@@ -243,9 +243,11 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     let mut slots = None;
     let made = Box::pin(async {
         // Each workload begins as soon as all nodes can serve it.
-        for release in [Release::V0_2, Release::V0_3, Release::V0_4, Release::V0_5].into_iter().filter(|_| has_new) {
+        for release in
+            [Release::V0_2, Release::V0_3, Release::V0_4, Release::V0_5, Release::V0_6].into_iter().filter(|_| has_new)
+        {
             match release {
-                Release::V0_2 | Release::V0_5 => {}
+                Release::V0_2 | Release::V0_5 | Release::V0_6 => {}
                 Release::V0_3 => features.begin_new(&mut callers, seed).await?,
                 Release::V0_4 => {
                     let slots = slots.insert(Slots::begin(&world, nodes, &mut callers, seed).await?);

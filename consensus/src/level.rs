@@ -21,7 +21,8 @@ use crate::{
 };
 
 impl State {
-    /// The release to which the cluster can return. `None` if this version has founded it, or its upgrade is finished.
+    /// The release to which the cluster can return. `None` if this version has founded it, if its upgrade is finished, or
+    /// if that release has this program's level, so that nothing can end the way back.
     pub fn way_back(&self) -> Option<Release> {
         self.way_back_ended_by(Level::CURRENT)
     }

@@ -17,8 +17,8 @@ use crate::invariants::held_back::Attempt;
 /// Its name, and the manifest that uses it. A rotation has none.
 type Feature = (&'static str, Option<String>);
 
-/// A manifest for each level that 0.5.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
-const AFTER_0_5: [&str; (Level::CURRENT.0 - Level::TASKS.0) as usize] = [
+/// A manifest for each level that 0.6.0 has added.
+const AFTER_0_5: [&str; (Level::AGENTS.0 - Level::TASKS.0) as usize] = [
     include_str!("upgrade/requirements.yaml"),
     include_str!("upgrade/probes.yaml"),
     include_str!("upgrade/capacity.yaml"),
@@ -27,6 +27,9 @@ const AFTER_0_5: [&str; (Level::CURRENT.0 - Level::TASKS.0) as usize] = [
     include_str!("upgrade/egress.yaml"),
 ];
 
+/// A manifest for each level that 0.6.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
+const AFTER_0_6: [&str; (Level::CURRENT.0 - Level::AGENTS.0) as usize] = [];
+
 /// What an upgrade can begin with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
@@ -34,6 +37,7 @@ pub enum Release {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
 }
 
 impl Release {
@@ -46,7 +50,8 @@ impl Release {
             Some("0.3.0") => Ok(Self::V0_3),
             Some("0.4.0") => Ok(Self::V0_4),
             Some("0.5.0") => Ok(Self::V0_5),
-            _ => bail!("{} is none of the releases 0.2.0 to 0.5.0", program.display()),
+            Some("0.6.0") => Ok(Self::V0_6),
+            _ => bail!("{} is none of the releases 0.2.0 to 0.6.0", program.display()),
         }
     }
 }
@@ -62,7 +67,7 @@ pub async fn run(
     from: Release,
     length: Duration,
 ) -> Result<()> {
-    if from == Release::V0_5 {
+    if from >= Release::V0_5 {
         // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
         let added = all(features, Release::V0_4);
         for feature in &added[..added.len() - all(features, from).len()] {
@@ -112,7 +117,10 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
     if from <= Release::V0_4 {
         all.extend(include_str!("upgrade/after-0.4.0.yaml").split("---\n").map(feature));
     }
-    all.extend(AFTER_0_5.into_iter().flat_map(|text| text.split("---\n")).map(feature));
+    if from <= Release::V0_5 {
+        all.extend(AFTER_0_5.into_iter().flat_map(|text| text.split("---\n")).map(feature));
+    }
+    all.extend(AFTER_0_6.into_iter().flat_map(|text| text.split("---\n")).map(feature));
     all
 }
 

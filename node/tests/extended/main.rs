@@ -81,8 +81,8 @@ mod zones;
 use octelium_testkit::{self as support, fixtures, ports};
 
 /// For tests of serving together, upgrading and going back. Its level may be this program's.
-const LAST_RELEASE: &str = RELEASE_0_5;
-const RELEASE_0_5: &str = "release/0.5.0/octelium-node";
+const LAST_RELEASE: &str = "release/0.6.0/octelium-node";
 /// This and the next are for tests of what a member with a lower level holds back.
+const RELEASE_0_5: &str = "release/0.5.0/octelium-node";
 const RELEASE_0_4: &str = "release/0.4.0/octelium-node";
 const RELEASE_0_3: &str = "release/0.3.0/octelium-node";

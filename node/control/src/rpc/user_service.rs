@@ -6,6 +6,7 @@ use octelium_actors::{login::edition, router::Routes};
 use octelium_api::{
     Kind, Object, compose,
     core::service::spec::Mode,
+    level::Level,
     long_form,
     meta::{GetOptions, Metadata, ObjectReference},
     name,
@@ -138,7 +139,8 @@ serve!(impl MainService for UserApi {
             cluster: Some(of_status::Cluster {
                 metadata: cluster.map(|cluster| metadata(&cluster.object)),
                 edition: edition(&view.state).number(),
-                has_way_back: view.state.way_back().is_some(),
+                // Clients then write the forms of 0.5.0, which a cluster of a later release doesn't need.
+                has_way_back: view.state.way_back_ended_by(Level::SCOPES).is_some(),
             }),
             user: Some(of_status::User {
                 metadata: Some(metadata(&user.object)),

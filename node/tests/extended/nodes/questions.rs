@@ -14,7 +14,12 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_node_answers_the_questions_of_its_level_and_is_too_old_for_the_others() {
-    let releases = [(RELEASE_0_5, Level::TASKS), (RELEASE_0_4, Level::NOTIFIERS), (RELEASE_0_3, Level::ROTATION)];
+    let releases = [
+        (LAST_RELEASE, Level::AGENTS),
+        (RELEASE_0_5, Level::TASKS),
+        (RELEASE_0_4, Level::NOTIFIERS),
+        (RELEASE_0_3, Level::ROTATION),
+    ];
     for (release, level) in releases {
         let Some(release) = tool(release) else { continue };
         let asker = Asker::start().await;
@@ -56,7 +61,16 @@ async fn a_starting_node_of_0_5_is_missing_from_reports() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_release_warns_of_a_new_node_until_it_has_started() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    assert_warning_of_starting_node(LAST_RELEASE, "is starting").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn release_0_5_warns_of_a_new_node_until_it_has_started() {
+    assert_warning_of_starting_node(RELEASE_0_5, "doesn't answer").await;
+}
+
+async fn assert_warning_of_starting_node(release: &str, words: &str) {
+    let Some(release) = tool(release) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut old = empty();
     start_old(&release, &mut old, &[]).await.unwrap();
@@ -64,7 +78,7 @@ async fn the_last_release_warns_of_a_new_node_until_it_has_started() {
 
     let new = Starting::join(command(&[]), &old.invitation("10m").await).await;
     let warnings = usage_warnings(&api).await;
-    assert!(warnings.contains(&format!("node {} doesn't answer", new.member.id())), "{warnings}");
+    assert!(warnings.contains(&format!("node {} {words}", new.member.id())), "{warnings}");
 
     let _new = new.finish().await;
     assert_eq!(usage_warnings(&api).await, "");

@@ -1,4 +1,4 @@
-//! A cluster with real nodes of the last release, or of 0.4.0 where a test needs a node that lacks something.
+//! A cluster with real nodes of the last release, or of an earlier one where a test needs a node that lacks something.
 
 use std::{fs, path::Path, process::Stdio};
 
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use super::levels::{empty, start_old};
 use crate::{
-    LAST_RELEASE, RELEASE_0_4,
+    LAST_RELEASE, RELEASE_0_4, RELEASE_0_5,
     fixtures::{
         nodes::{
             Member,
@@ -63,9 +63,15 @@ fn the_last_release_is_the_newest_that_is_listed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_changes_and_spending_survive_a_rollback_and_a_rolling_upgrade() {
+    let approved = resource("Policy", "approved", json!({ "require": [{ "writes": true, "approval": {} }] }));
+    roll_back_and_upgrade(LAST_RELEASE, Level::AGENTS, &[approved]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_changes_and_spending_survive_a_rollback_to_0_5_and_a_rolling_upgrade() {
     let rule = json!({ "effect": "ALLOW", "condition": { "matchAny": true }, "mark": "untrusted" });
     let marking = resource("Policy", "marking", json!({ "rules": [rule] }));
-    roll_back_and_upgrade(LAST_RELEASE, Level::TASKS, &[marking]).await;
+    roll_back_and_upgrade(RELEASE_0_5, Level::TASKS, &[marking]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -345,7 +351,16 @@ async fn a_conversation_survives_a_rolling_upgrade_and_what_lasts_waits_for_the_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_conversations_and_records_pass_between_the_last_release_and_this_version() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+    pass_between_versions(LAST_RELEASE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tasks_conversations_and_records_pass_between_0_5_and_this_version() {
+    pass_between_versions(RELEASE_0_5).await;
+}
+
+async fn pass_between_versions(release: &str) {
+    let Some(release) = tool(release) else { return };
     let Some(octeliumctl) = client_program("octeliumctl") else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
 

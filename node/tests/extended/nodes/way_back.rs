@@ -1,4 +1,4 @@
-//! Three nodes go from the last release to this version, back, and up again, one at a time and under traffic.
+//! Three nodes go from a release to this version, back, and up again, one at a time and under traffic.
 
 use std::{
     cell::{Cell, RefCell},
@@ -20,7 +20,7 @@ use super::{
     upgrade::{api_at, client_of},
 };
 use crate::{
-    LAST_RELEASE,
+    LAST_RELEASE, RELEASE_0_5,
     fixtures::{
         marks::marking,
         nodes::{Member, budgets::DOLLAR, everywhere, nodes, voters},
@@ -159,7 +159,7 @@ impl Traffic {
         assert_eq!(self.mail.seen().iter().filter(|seen| seen.text().contains(&task.id)).count(), 1);
 
         assert!(self.ask(at, &task.token, "go on", response).await.to_string().contains(&task.id));
-        // A task of the last release hasn't noted its file as its own, so the person fetches it.
+        // A task of 0.5.0 hasn't noted its file as its own, so the person fetches it.
         self.call(at, get("ai", file).token(&self.ann), 200).await;
         assert_eq!(person.marks_of(&task.id).await, "private");
         person.end_task(&task.id).await.unwrap();
@@ -177,6 +177,8 @@ fn letter(task: &Started) -> Call {
 
 struct Site {
     release: PathBuf,
+    /// The release's level, which the cluster keeps until its upgrade is finished.
+    level: Level,
     client: PathBuf,
     members: [Member; 3],
     addresses: [String; 3],
@@ -184,9 +186,14 @@ struct Site {
 }
 
 impl Site {
-    async fn found(release: PathBuf, client: PathBuf) -> Self {
+    async fn found(release: &str, level: Level) -> Option<Self> {
+        let release = tool(release)?;
+        let client = client_program("octeliumctl")?;
+        rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+
         let addresses = [free(), free(), free()].map(|address| address.to_string());
-        let mut this = Self { release, client, members: [empty(), empty(), empty()], addresses, root: String::new() };
+        let mut this =
+            Self { release, level, client, members: [empty(), empty(), empty()], addresses, root: String::new() };
         this.start(0, Version::Old, &[]).await;
         let api = this.members[0].process().api().await;
         for index in [1, 2] {
@@ -197,7 +204,7 @@ impl Site {
 
         let login = fs::read_to_string(this.members[0].data().join("root.token")).unwrap();
         this.root = api.try_log_in(&login, &[]).await.unwrap().access_token;
-        this
+        Some(this)
     }
 
     async fn start(&mut self, index: usize, version: Version, more: &[&str]) {
@@ -250,7 +257,7 @@ impl Site {
         }
         traffic.finish(&Entrance::of(&self.members[1]), longest).await;
 
-        assert_eq!(Level(nodes(&self.api(0)).await.level), Level::TASKS);
+        assert_eq!(Level(nodes(&self.api(0)).await.level), self.level);
         self.assert_spending(traffic.dollars.get()).await;
         self.assert_records(traffic, version).await;
     }
@@ -267,45 +274,76 @@ impl Site {
         .await;
     }
 
-    /// The last release can't open sealed bodies, but must keep them.
+    /// Release 0.5.0 can't open sealed bodies, but must keep them.
     async fn assert_records(&self, traffic: &Traffic, version: Version) {
+        let shows_bodies = matches!(version, Version::New) || self.level > Level::TASKS;
         until("every request's record", async || {
             let printed = self.run(&self.root, "logs --since 1h --user ann -o json").await.unwrap();
             let mut missing = traffic.requests.borrow().clone();
             for line in printed.lines() {
                 let record: Value = serde_json::from_str(line).unwrap_or_default();
                 let body = missing.remove(record["metadata"]["id"].as_str().unwrap_or_default()).flatten();
-                assert!(matches!(version, Version::Old) || body.is_none_or(|body| line.contains(&body)), "{line}");
+                assert!(!shows_bodies || body.is_none_or(|body| line.contains(&body)), "{line}");
             }
             println!("{} of {} records are missing", missing.len(), traffic.requests.borrow().len());
             missing.is_empty().then_some(())
         })
         .await;
     }
+
+    /// Makes an administrator's and a team's key for one model.
+    async fn create_keys(&self, traffic: &Traffic) -> Vec<String> {
+        let mut keys = Vec::new();
+        for (token, name) in [(&self.root, "bot"), (&traffic.ann, "bot.red")] {
+            let line = format!("create key {name} --service ai --model smart --expire-in 1d");
+            keys.push(self.run(token, &line).await.unwrap().lines().next().unwrap().to_owned());
+        }
+        keys
+    }
+
+    async fn assert_keys_are_narrow(&self, keys: &[String]) {
+        for key in keys {
+            let mut connection = Connection::plain(self.members[0].process().http).await;
+            let models = connection.call(&get("ai", "/v1/models").token(key)).await;
+            assert!(models.text().contains("smart") && !models.text().contains("files"), "{}", models.text());
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_goes_to_this_version_and_back_under_traffic_and_loses_nothing() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
-    let Some(client) = client_program("octeliumctl") else { return };
-    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let mut site = Site::found(release, client).await;
+    let Some(mut site) = Site::found(LAST_RELEASE, Level::AGENTS).await else { return };
+    // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
+    site.run(&site.root, "finish upgrade --yes").await.unwrap();
     let traffic = Traffic::set_up(&site.api(0)).await;
 
     Box::pin(site.roll(&traffic, Version::New)).await;
-    let mut keys = Vec::new();
-    for (token, name) in [(&site.root, "bot"), (&traffic.ann, "bot.red")] {
-        let line = format!("create key {name} --service ai --model smart --expire-in 1d");
-        keys.push(site.run(token, &line).await.unwrap().lines().next().unwrap().to_owned());
-    }
+    let keys = site.create_keys(&traffic).await;
+    assert!(site.run(&site.root, "get key bot -o yaml").await.unwrap().contains("scope:"));
+    let can_end = site.level < Level::CURRENT;
+    assert_eq!(nodes(&site.api(0)).await.way_back, if can_end { "0.6.0" } else { "" });
+
+    Box::pin(site.roll(&traffic, Version::Old)).await;
+    site.assert_keys_are_narrow(&keys).await;
+
+    Box::pin(site.roll(&traffic, Version::New)).await;
+    site.run(&site.root, "finish upgrade --yes").await.unwrap();
+    site.members[0].process.take().unwrap().kill().await;
+    let started = start_old(&site.release, &mut site.members[0], &[]).await;
+    assert_eq!(started.is_err(), can_end, "{started:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_0_5_goes_to_this_version_and_back_until_its_upgrade_is_finished() {
+    let Some(mut site) = Site::found(RELEASE_0_5, Level::TASKS).await else { return };
+    let traffic = Traffic::set_up(&site.api(0)).await;
+
+    Box::pin(site.roll(&traffic, Version::New)).await;
+    let keys = site.create_keys(&traffic).await;
     assert!(site.run(&site.root, "get nodes").await.unwrap().contains("you can go back to 0.5.0"));
 
     Box::pin(site.roll(&traffic, Version::Old)).await;
-    for key in &keys {
-        let models =
-            Connection::plain(site.members[0].process().http).await.call(&get("ai", "/v1/models").token(key)).await;
-        assert!(models.text().contains("smart") && !models.text().contains("files"), "{}", models.text());
-    }
+    site.assert_keys_are_narrow(&keys).await;
     assert!(site.run(&site.root, "finish upgrade --yes").await.unwrap_err().contains("upgrade all nodes"));
 
     Box::pin(site.roll(&traffic, Version::New)).await;
@@ -318,8 +356,8 @@ async fn a_cluster_goes_to_this_version_and_back_under_traffic_and_loses_nothing
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_the_last_release_keeps_the_features_that_it_has_not_used_yet() {
-    let Some(release) = tool(LAST_RELEASE) else { return };
+async fn a_cluster_of_0_5_keeps_the_features_that_it_has_not_used_yet() {
+    let Some(release) = tool(RELEASE_0_5) else { return };
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let mut member = empty();
     start_old(&release, &mut member, &[]).await.unwrap();

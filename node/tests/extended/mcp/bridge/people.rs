@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use crate::{
-    LAST_RELEASE, RELEASE_0_3, RELEASE_0_4,
+    LAST_RELEASE, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5,
     fixtures::mcp::bridge::{people::note, start},
     support::{
         mcp::{Client, LEGACY, MODERN, config, service},
@@ -18,6 +18,11 @@ use crate::{
 #[tokio::test]
 async fn people_stay_apart_behind_a_node_of_the_last_release() {
     assert_people_stay_apart(LAST_RELEASE).await;
+}
+
+#[tokio::test]
+async fn people_stay_apart_behind_a_node_of_release_0_5() {
+    assert_people_stay_apart(RELEASE_0_5).await;
 }
 
 #[tokio::test]
