@@ -53,6 +53,7 @@ mod nodes {
     mod questions;
     mod routes;
     mod upgrade;
+    mod voters;
     mod way_back;
 }
 mod oauth2_proxy;

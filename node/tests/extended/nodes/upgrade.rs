@@ -46,7 +46,7 @@ use crate::{
 const LEVEL_0_4: Level = Level::NOTIFIERS;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Version {
+pub enum Version {
     Old,
     New,
 }
