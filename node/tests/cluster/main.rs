@@ -156,6 +156,7 @@ mod questions;
 mod quickstart_ai;
 mod regions;
 mod replay {
+    mod handover;
     mod people_and_models;
     mod records_and_tasks;
     mod scopes;

@@ -20,7 +20,7 @@ use octelium_node::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::support::{assert_printed, ctl, is_at, printed_by};
+use super::support::{assert_printed, copy_of_log, ctl, is_at, printed_by};
 use crate::{
     fixtures::replay::{RELEASES, start_with},
     ports::free,
@@ -257,17 +257,15 @@ async fn everything_that_0_5_0_stored_and_handed_out_still_counts() {
 async fn the_log_of_0_5_0_leads_to_the_same_state_as_its_snapshot() {
     let mut states = Vec::new();
     for has_snapshot in [true, false] {
-        let directory = TempDir::new().unwrap();
-        let copying =
-            std::process::Command::new("cp").arg("-r").arg(file("data/raft/.")).arg(directory.path()).status();
-        assert!(copying.unwrap().success());
+        let directory = copy_of_log(&file("data"), has_snapshot);
         if !has_snapshot {
-            fs::remove_file(directory.path().join("snapshot")).unwrap();
             recover(&Options::new(directory.path()), |name| has_scope(name, Scope::Members)).await.unwrap();
         }
         let replica = Replica::open(Options::new(directory.path())).await.unwrap();
         let state = replica.state();
         assert_eq!(state.level(), Level::TASKS);
+        let way_back = state.way_back_ended_by(Level(Level::AGENTS.0 + 1));
+        assert_eq!(way_back.map(|release| release.version), Some("0.5.0"), "a later release keeps this way back");
         let users = BTreeSet::from_iter(state.usage().rows().unwrap().into_iter().map(|row| row.labels.user));
         assert_eq!(Vec::from_iter(users), ["ann", "bot.paused", "erased", "fay", "max"]);
         states.push((state.index(), state.hash()));

@@ -8,9 +8,8 @@ use std::{
 use octelium_consensus::{Level, Options, Replica};
 use octelium_node::{config::Settings, node::Node};
 use serde_json::Value;
-use tempfile::TempDir;
 
-use super::support::{assert_printed, ctl, is_at, printed_by};
+use super::support::{assert_printed, copy_of_log, ctl, is_at, printed_by};
 use crate::{
     fixtures::replay::{RELEASES, start_with},
     support::{
@@ -77,14 +76,7 @@ async fn keys_usage_and_records_of_0_6_0_still_count() {
 async fn the_log_of_0_6_0_leads_to_the_same_state_as_its_snapshot() {
     let mut states = Vec::new();
     for has_snapshot in [true, false] {
-        let directory = TempDir::new().unwrap();
-        let copying =
-            std::process::Command::new("cp").arg("-r").arg(file("data/raft/.")).arg(directory.path()).status();
-        assert!(copying.unwrap().success());
-        if !has_snapshot {
-            fs::remove_file(directory.path().join("snapshot")).unwrap();
-        }
-
+        let directory = copy_of_log(&file("data"), has_snapshot);
         let replica = Replica::open(Options::new(directory.path())).await.unwrap();
         let state = replica.state();
         assert_eq!(state.level(), Level::AGENTS);

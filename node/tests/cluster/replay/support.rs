@@ -1,9 +1,10 @@
 //! Goes back to the time of a release's data, and compares what commands print with what they printed then.
 
-use std::{env, path::Path};
+use std::{env, fs, path::Path};
 
 use octelium_node::node::Node;
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::process::Command;
 
 use crate::support::{cluster::DOMAIN, process::client_program, tool};
@@ -22,6 +23,17 @@ pub async fn is_at(time: i64) -> bool {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(text.contains("test result: ok. 1 passed"), "{text}");
     false
+}
+
+/// A copy of the folder `raft` in a release's data directory.
+pub fn copy_of_log(data: &Path, has_snapshot: bool) -> TempDir {
+    let directory = TempDir::new().unwrap();
+    let copying = std::process::Command::new("cp").arg("-r").arg(data.join("raft/.")).arg(directory.path()).status();
+    assert!(copying.unwrap().success());
+    if !has_snapshot {
+        fs::remove_file(directory.path().join("snapshot")).unwrap();
+    }
+    directory
 }
 
 /// Runs `octeliumctl` with this process's clock.
