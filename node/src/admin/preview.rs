@@ -12,10 +12,9 @@ use octelium_api::{
     archive::{self, PASSPHRASE_BYTES},
     text,
 };
-use octelium_consensus::Row;
 use octelium_control::{
     archive::BackupError,
-    upgrade_preview::{CHANGES, Error, Invalid, Preview, Release},
+    upgrade_preview::{CHANGES, Error, Invalid, Preview, Release, Touched},
 };
 use zeroize::Zeroizing;
 
@@ -35,7 +34,7 @@ pub struct Options {
     /// Read the backup's passphrase from this file, or from standard input for `-`
     #[arg(long, value_name = "FILE")]
     passphrase_file: PathBuf,
-    /// The release that the cluster runs, such as 0.5.0. Default: the oldest that can have made the backup
+    /// The release that the cluster runs, such as 0.6.0. Default: the oldest that can have made the backup
     #[arg(long, value_name = "RELEASE", value_parser = release)]
     from: Option<Release>,
     /// Name all resources that a change touches, instead of the first 20
@@ -102,7 +101,7 @@ impl fmt::Display for Report<'_> {
                 writeln!(f, "If the cluster has moved to 0.5.0 and hardly changed since, add `--from 0.5.0`.")?
             }
             (None, Release::V0_3) => writeln!(f, "Only the changes since 0.4.0 are listed.")?,
-            (None, Release::V0_5 | Release::Current) => {}
+            (None, Release::V0_5 | Release::V0_6 | Release::Current) => {}
         }
 
         if !invalid.is_empty() {
@@ -132,7 +131,7 @@ impl fmt::Display for Report<'_> {
             writeln!(f, "A node that has too little refuses additions. See overload.md#the-size-of-the-state")?;
         }
 
-        let older = if *release < Release::V0_5 { " and details/older-releases.md" } else { "" };
+        let older = if *release < Release::LISTED[0] { " and details/older-releases.md" } else { "" };
         writeln!(f, "\nA backup doesn't show nodes' settings, Kubernetes' routes, or what clients and scripts do.")?;
         write!(f, "For those, read upgrading.md{older} in the manual.")
     }
@@ -154,9 +153,12 @@ impl Report<'_> {
         Ok(())
     }
 
-    fn names(&self, resources: &[Row]) -> String {
-        let mut names: Vec<_> =
-            resources.iter().map(|it| format!("{} {}", it.kind(), it.read().object.name())).collect();
+    fn names(&self, resources: &[Touched]) -> String {
+        let name = |Touched { resource, rule }: &Touched| {
+            let rule = rule.as_ref().map(|path| format!(" ({path})")).unwrap_or_default();
+            format!("{} {}{rule}", resource.kind(), resource.read().object.name())
+        };
+        let mut names: Vec<_> = resources.iter().map(name).collect();
         names.sort_unstable();
         if !self.options.all && names.len() > NAMES_MAX {
             names.truncate(NAMES_MAX);

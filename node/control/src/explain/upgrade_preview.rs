@@ -8,7 +8,7 @@ mod contents;
 mod release;
 mod subject;
 
-use std::{fs::File, sync::Arc};
+use std::{collections::HashSet, fs::File, sync::Arc};
 
 use octelium_actors::{
     policies::PolicyCache,
@@ -21,12 +21,12 @@ use octelium_api::{Kind, manifest};
 use octelium_consensus::{Row, State, Stored};
 use prost_types::Timestamp;
 
+use self::{changes::Touches, contents::Contents, subject::Subject};
 pub use self::{
     changes::{CHANGES, Change},
     contents::Error,
     release::Release,
 };
-use self::{contents::Contents, subject::Subject};
 use crate::change::{draft::Draft, rights::accidental};
 
 pub struct Preview {
@@ -40,7 +40,15 @@ pub struct Preview {
     pub state_bytes: usize,
     pub invalid: Vec<Invalid>,
     /// For each of [`CHANGES`], the resources that it touches.
-    pub touched: Vec<Vec<Row>>,
+    pub touched: Vec<Vec<Touched>>,
+}
+
+/// A resource, or one of its rules.
+#[derive(Clone)]
+pub struct Touched {
+    pub resource: Row,
+    /// The rule's path in the manifest, such as `spec.rules[0]`.
+    pub rule: Option<String>,
 }
 
 /// A resource that this program would refuse, or can't compile.
@@ -70,7 +78,7 @@ impl Preview {
         };
 
         let policies = PolicyCache::default();
-        preview.add_services(&contents, &policies)?;
+        let model_services = preview.add_services(&contents, &policies)?;
 
         let mut search = accidental::Search::new(&contents.state, &policies, &contents.domain, contents.made_at);
         for kind in Kind::WRITTEN.into_iter().filter(|kind| *kind != Kind::Service) {
@@ -79,16 +87,19 @@ impl Preview {
                 let is_accidental_administrator = is_searched && search.rule_of(&stored).is_some();
                 // What it lends is freed with it.
                 let state = State::clone(&contents.state);
-                preview.add(&contents, &Subject { is_accidental_administrator, ..preview.subject(&state, &stored) });
+                let subject = preview.subject(&state, &stored, &model_services);
+                preview.add(&contents, &Subject { is_accidental_administrator, ..subject });
             }
         }
         Ok(preview)
     }
 
-    fn add_services(&mut self, contents: &Contents<'_>, policies: &PolicyCache) -> Result<(), Error> {
+    /// Returns the names of those that serve models.
+    fn add_services(&mut self, contents: &Contents<'_>, policies: &PolicyCache) -> Result<HashSet<String>, Error> {
         let upstreams = Upstreams::new(Some(contents.sealing.clone()));
         let namespaces = Namespaces::default();
 
+        let mut model_services = HashSet::new();
         for batch in contents.batches() {
             let state = contents.with_data(&batch)?;
             let compile = |name: &str| -> Option<Route> {
@@ -100,16 +111,22 @@ impl Preview {
             let mut route;
             for stored in batch.services {
                 route = compile(stored.object.name());
-                self.add(
-                    contents,
-                    &Subject { route: route.as_ref(), compile: &compile, ..self.subject(&contents.state, &stored) },
-                );
+                if route.as_ref().is_some_and(|route| route.llm.is_some()) {
+                    model_services.insert(stored.object.name().to_owned());
+                }
+                let subject = self.subject(&contents.state, &stored, &model_services);
+                self.add(contents, &Subject { route: route.as_ref(), compile: &compile, ..subject });
             }
         }
-        Ok(())
+        Ok(model_services)
     }
 
-    fn subject<'a>(&self, state: &'a State, stored: &'a Arc<Stored>) -> Subject<'a> {
+    fn subject<'a>(
+        &self,
+        state: &'a State,
+        stored: &'a Arc<Stored>,
+        model_services: &'a HashSet<String>,
+    ) -> Subject<'a> {
         Subject {
             stored,
             manifest: manifest::to_json(&stored.object),
@@ -118,6 +135,7 @@ impl Preview {
             route: None,
             compile: &|_| None,
             is_accidental_administrator: false,
+            model_services,
         }
     }
 
@@ -133,9 +151,16 @@ impl Preview {
             self.invalid.push(Invalid { resource: row.clone(), reason, is_closed: broken.is_some() });
         }
 
-        for (change, touched) in CHANGES.iter().zip(&mut self.touched) {
-            if self.release <= change.after && (change.touches)(subject) {
-                touched.push(row.clone());
+        let rules = subject.rules_for_models();
+        let with_rule = |rule| Touched { resource: row.clone(), rule };
+        let all = CHANGES.iter().zip(&mut self.touched);
+        for (change, touched) in all.filter(|(change, _)| subject.release <= change.after) {
+            match change.touches {
+                Touches::Resource(is_touched) => touched.extend(is_touched(subject).then(|| with_rule(None))),
+                Touches::RulesForModels(is_touched) => {
+                    let found = rules.iter().filter(|rule| is_touched(rule));
+                    touched.extend(found.map(|rule| with_rule(Some(rule.path.clone()))));
+                }
             }
         }
     }

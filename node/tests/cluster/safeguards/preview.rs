@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use octelium_control::upgrade_preview::{CHANGES, Change, Preview, Release};
+use octelium_control::upgrade_preview::{CHANGES, Change, Preview, Release, Touched};
 
 use crate::support::{
     cluster::Cluster,
@@ -12,6 +12,16 @@ use crate::support::{
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const PASSPHRASE: &str = "correct horse battery staple";
+/// The rules of `preview.yaml` that a further route for models may pass.
+const BY_ROUTE: &str =
+    "claude:spec.rules[0] claude:spec.rules[1] claude:spec.rules[2] scripted.default:spec.require[0]";
+const BY_PATH_OR_BODY: &str = "apart:spec.authorization.inlinePolicies[0].spec.rules[0] paths-of-models:spec.rules[0] \
+    scripted.default:spec.config.llm.plugins[0] scripted.default:spec.config.llm.plugins[1]";
+
+fn name_of(Touched { resource, rule }: &Touched) -> String {
+    let rule = rule.as_ref().map(|path| format!(":{path}")).unwrap_or_default();
+    format!("{}{rule}", resource.read().object.name())
+}
 
 fn backup_of(release: &str) -> Vec<u8> {
     fs::read(format!("{ROOT}/consensus/tests/replay/{release}/backup.octelium")).unwrap()
@@ -40,6 +50,10 @@ async fn a_releases_backup_gets_only_the_changes_that_touch_it() {
     let out = preview(&backup_of("0.5.0"), format!("{PASSPHRASE}\n").as_bytes()).await.out;
     assert!(out.contains("made by 0.5.0.") && out.contains("check edition"), "{out}");
     assert!(!out.contains("Invalid") && !out.contains("A team's owners"), "{out}");
+
+    let out = preview(&backup_of("handover"), PASSPHRASE.as_bytes()).await.out;
+    assert!(out.contains("made by 0.6.0.") && !out.contains("Ollama's API"), "{out}");
+    assert!(out.contains("Needs action:\n\n- Policy no-claude (spec.rules[0])\n  Since 0.6.0, `/v1/compl"), "{out}");
 }
 
 #[tokio::test]
@@ -67,12 +81,18 @@ async fn a_change_names_the_resources_that_it_touches_and_not_similar_ones() {
 
     let file = fs::File::open(path).unwrap();
     let previews = Release::LISTED.map(|release| Preview::of(&file, PASSPHRASE.as_bytes(), Some(release)).unwrap());
-    assert_eq!(previews[0].detected, Release::Current);
+    // This program has the last release's version until the next release.
+    let is_last = env!("CARGO_PKG_VERSION") == Release::LISTED[0].name();
+    assert_eq!(previews[0].detected, if is_last { Release::LISTED[0] } else { Release::Current });
     let invalid: Vec<_> =
         previews[0].invalid.iter().map(|it| (it.resource.read().object.name().to_owned(), it.is_closed)).collect();
     assert_eq!(invalid, [("stranded.red".to_owned(), true)]);
 
     for (words, expected) in [
+        ("the route `COMPLETIONS`", BY_ROUTE),
+        ("further paths and bodies", BY_PATH_OR_BODY),
+        ("with requests that were refused", "models.default models.red scripted.default"),
+        ("HTTP date", "api.default"),
         ("`perEndUser` caps", "in-team"),
         ("under all their names", "red"),
         ("The team that admits", "models.default"),
@@ -105,18 +125,11 @@ async fn a_change_names_the_resources_that_it_touches_and_not_similar_ones() {
     ] {
         let index = CHANGES.iter().position(|change| change.effect.contains(words)).expect(words);
         let preview = previews.iter().find(|preview| preview.release == CHANGES[index].after).unwrap();
-        let mut names: Vec<_> =
-            preview.touched[index].iter().map(|stored| stored.read().object.name().to_owned()).collect();
+        let mut names: Vec<_> = preview.touched[index].iter().map(name_of).collect();
         names.sort_unstable();
         assert_eq!(names.join(" "), expected, "{words}");
     }
-    assert!(
-        previews
-            .iter()
-            .flat_map(|preview| &preview.touched)
-            .flatten()
-            .all(|it| it.read().object.name() != "plain.default")
-    );
+    assert!(previews.iter().flat_map(|preview| &preview.touched).flatten().all(|it| name_of(it) != "plain.default"));
 }
 
 #[test]

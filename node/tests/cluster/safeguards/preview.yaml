@@ -92,9 +92,47 @@ spec:
   - {effect: DENY, condition: {match: "size(ctx.request.llm.texts) > 9"}}
   - {effect: DENY, condition: {match: "ctx.api.kind == 'Secret'"}}
 ---
+kind: Policy
+metadata: {name: claude}
+spec:
+  rules:
+  - {effect: DENY, condition: {match: "ctx.request.llm.route in ['CHAT_COMPLETIONS', 'MESSAGES', 'RESPONSES']"}}
+  - {effect: DENY, condition: {not: "ctx.request.llm.route == 'COMPLETIONS'"}}
+  - {effect: ALLOW, condition: {match: "ctx.request.llm['route'] == 'COMPLETIONS'"}}
+  - {effect: DENY, condition: {match: "ctx.request.llm.route in ['CHAT_COMPLETIONS', 'COMPLETIONS']"}}
+  - {effect: DENY, condition: {match: "ctx.request.llm.route == 'EMBEDDINGS'"}}
+  - {effect: DENY, condition: {match: "ctx.request.llm.operation == 'GENERATE'"}}
+---
+{kind: Policy, metadata: {name: paths}, spec: {rules: [{effect: DENY, condition: {match: "ctx.request.http.path == '/admin'"}}]}}
+---
+{kind: Policy, metadata: {name: paths-of-models}, spec: {rules: [{effect: DENY, condition: {match: "ctx.request.http.path == '/v1/messages'"}}]}}
+---
+kind: Service
+metadata: {name: site}
+spec:
+  upstream: http://127.0.0.1:9
+  authorization: {policies: [paths, paths-of-models]}
+  require: [{when: "ctx.request.http.path == '/archive'", readOnly: true}]
+---
+kind: Service
+metadata: {name: scripted}
+spec:
+  mode: LLM
+  authorization: {policies: [paths-of-models]}
+  require: [{when: "ctx.request.llm.route == 'MESSAGES'", approval: {}}]
+  config:
+    upstream: {url: "http://127.0.0.1:9"}
+    llm:
+      plugins:
+      - {name: by-path, condition: {match: "ctx.request.http.path == '/v1/messages'"}, direct: {statusCode: 403}}
+      - {name: by-body, jsonSchema: {inline: '{"properties": {"messages": {"maxItems": 9}}}'}}
+      - {name: by-model, condition: {match: "ctx.request.llm.model == 'large'"}, direct: {statusCode: 403}}
+---
 {kind: Group, metadata: {name: in-team}, spec: {}}
 ---
-{kind: Group, metadata: {name: apart}, spec: {}}
+kind: Group
+metadata: {name: apart}
+spec: {authorization: {inlinePolicies: [{spec: {rules: [{effect: DENY, condition: {match: "has(ctx.request.llm.http.bodyMap.tools)"}}]}}]}}
 ---
 {kind: User, metadata: {name: owner}, spec: {type: HUMAN, groups: [in-team]}}
 ---

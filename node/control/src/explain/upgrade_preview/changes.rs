@@ -2,7 +2,11 @@
 
 use octelium_api::Kind;
 
-use super::{Release, subject::Subject};
+use self::Touches::{Resource, RulesForModels};
+use super::{
+    Release,
+    subject::{Rule, Subject},
+};
 
 /// Paths below which a team may not see all of another caller.
 const PRIVATE_FIELDS: [&str; 9] = [
@@ -18,7 +22,7 @@ const PRIVATE_FIELDS: [&str; 9] = [
 ];
 
 pub struct Change {
-    /// The last release without it.
+    /// The last release without it, or the last whose preview failed to name it.
     pub after: Release,
     /// Whether requests may fail, or access or costs grow, unless somebody acts.
     pub needs_action: bool,
@@ -28,11 +32,36 @@ pub struct Change {
     /// The page of the manual that has the details.
     pub page: &'static str,
     /// Where the configuration alone doesn't tell, it errs towards naming a resource.
-    pub(super) touches: fn(&Subject<'_>) -> bool,
+    pub(super) touches: Touches,
+}
+
+pub(super) enum Touches {
+    Resource(fn(&Subject<'_>) -> bool),
+    /// Single rules, among those that may apply to a request for a model.
+    RulesForModels(fn(&Rule<'_>) -> bool),
 }
 
 /// The newest release first, and within each what needs action.
 pub const CHANGES: &[Change] = &[
+    Change {
+        after: Release::V0_6,
+        needs_action: true,
+        effect: "Since 0.6.0, `/v1/completions` also reaches models that only chat, such as Claude and Gemini. It has \
+            the route `COMPLETIONS`, so it passes a rule that denies only the other routes.",
+        remedy: "To cover all generation, check that the `operation` is `GENERATE`, instead of the `route`.",
+        page: "details/model-requests.md#what-rules-see",
+        touches: RulesForModels(|rule| rule.selects_generating_routes()),
+    },
+    Change {
+        after: Release::V0_6,
+        needs_action: true,
+        effect: "Since 0.6.0, callers reach models by further paths and bodies: `/v1/completions` at every provider, \
+            Cohere's API and Google's Interactions. Plugins in phase `PRE_AUTH` also get Ollama's bodies. These \
+            pass a rule or plugin that denies by another path, or by another format's members.",
+        remedy: "Cover them too, or check `ctx.request.llm`, which is the same for all formats.",
+        page: "native-apis.md#routes",
+        touches: RulesForModels(|rule| rule.reads_path_or_body()),
+    },
     Change {
         after: Release::V0_5,
         needs_action: true,
@@ -40,7 +69,9 @@ pub const CHANGES: &[Change] = &[
             pays for, as they did in 0.4.0.",
         remedy: "Give members who should spend more an entry in `exceptions`.",
         page: "details/spending.md#payers",
-        touches: |it| it.release == Release::V0_5 && it.is_replaced_by_team() && it.has(&["perUser", "perEndUser"]),
+        touches: Resource(|it| {
+            it.release == Release::V0_5 && it.is_replaced_by_team() && it.has(&["perUser", "perEndUser"])
+        }),
     },
     Change {
         after: Release::V0_5,
@@ -48,7 +79,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A Budget with `models` counts them under all their names, so it can run out sooner.",
         remedy: "Check that its amount is still enough.",
         page: "details/spending.md#budgets-for-some-models",
-        touches: |it| it.is(Kind::Budget) && it.has(&["models"]),
+        touches: Resource(|it| it.is(Kind::Budget) && it.has(&["models"])),
     },
     Change {
         after: Release::V0_5,
@@ -57,7 +88,7 @@ pub const CHANGES: &[Change] = &[
             guard sends a test text to find that out.",
         remedy: "Check that the service's limits fit your longest prompts.",
         page: "details/prompt-plugins.md#what-onerror-allow-covers",
-        touches: |it| it.values("external").any(|service| service["onError"] == "ALLOW"),
+        touches: Resource(|it| it.values("external").any(|service| service["onError"] == "ALLOW")),
     },
     Change {
         after: Release::V0_5,
@@ -65,7 +96,26 @@ pub const CHANGES: &[Change] = &[
         effect: "The cluster stays in edition 1, while the manual describes edition 2.",
         remedy: "Once all nodes are upgraded, run `octeliumctl check edition`.",
         page: "editions.md",
-        touches: |it| it.is(Kind::ClusterConfig) && !it.has(&["edition"]),
+        touches: Resource(|it| it.is(Kind::ClusterConfig) && !it.has(&["edition"])),
+    },
+    Change {
+        after: Release::V0_5,
+        needs_action: false,
+        effect: "Whoever may call a model can also do so with requests that were refused: Ollama's API, Cohere's, \
+            Google's Interactions, `/v1/completions` for a chat model, a model's name without its provider, \
+            tokens to embed at Gemini, and messages with a `timestamp`.",
+        remedy: "",
+        page: "details/model-requests.md#routes",
+        touches: Resource(|it| it.serves_models()),
+    },
+    Change {
+        after: Release::V0_5,
+        needs_action: false,
+        effect: "OpenAPI checks pass an HTTP date in a `date-time` or `date` header, and a `$ref` below an `$id`. \
+            Both were refused.",
+        remedy: "",
+        page: "details/openapi.md#what-is-checked",
+        touches: Resource(|it| it.has(&["openapi"])),
     },
     Change {
         after: Release::V0_5,
@@ -73,7 +123,7 @@ pub const CHANGES: &[Change] = &[
         effect: "The team that admits a member to a model pays, instead of the first team by name.",
         remedy: "",
         page: "details/spending.md#payers",
-        touches: |it| it.serves_models() && it.has(&["teams"]),
+        touches: Resource(|it| it.serves_models() && it.has(&["teams"])),
     },
     Change {
         after: Release::V0_5,
@@ -84,7 +134,7 @@ pub const CHANGES: &[Change] = &[
             and stay in its cost.",
         remedy: "",
         page: "details/stored-objects.md#what-a-task-or-key-reaches",
-        touches: |it| it.release == Release::V0_5 && it.serves_models(),
+        touches: Resource(|it| it.release == Release::V0_5 && it.serves_models()),
     },
     Change {
         after: Release::V0_5,
@@ -92,7 +142,7 @@ pub const CHANGES: &[Change] = &[
         effect: "Once you finish the upgrade, marks follow what is resumed, so a resumed agent may need approvals.",
         remedy: "",
         page: "details/approvals.md#marks-follow-what-is-resumed",
-        touches: |it| it.has(&["mark"]),
+        touches: Resource(|it| it.has(&["mark"])),
     },
     Change {
         after: Release::V0_5,
@@ -102,7 +152,7 @@ pub const CHANGES: &[Change] = &[
             `KEY_MODEL` or `KEY_TOOL`.",
         remedy: "To let it call an MCP Service's tools from an API, run `octeliumctl set key NAME grants+=SERVICE`.",
         page: "access-record.md#reasons",
-        touches: |it| it.has_generated_scope(),
+        touches: Resource(|it| it.has_generated_scope()),
     },
     Change {
         after: Release::V0_5,
@@ -110,7 +160,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A key that exceeds its team is denied with the reason `KEY_TEAM`.",
         remedy: "",
         page: "access-record.md#reasons",
-        touches: |it| it.is(Kind::Credential) && it.has(&["team"]),
+        touches: Resource(|it| it.is(Kind::Credential) && it.has(&["team"])),
     },
     Change {
         after: Release::V0_5,
@@ -118,7 +168,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An MCP server that has only APIs beside it gets the callers' query parameters, as it did in 0.4.0.",
         remedy: "To pass only some, list them in `forwardQuery`.",
         page: "details/mcp.md#how-requests-reach-a-server",
-        touches: |it| it.release == Release::V0_5 && it.has_lone_server_among_apis(),
+        touches: Resource(|it| it.release == Release::V0_5 && it.has_lone_server_among_apis()),
     },
     Change {
         after: Release::V0_5,
@@ -127,7 +177,7 @@ pub const CHANGES: &[Change] = &[
             again after a successful recheck.",
         remedy: "",
         page: "leaving.md#rechecks",
-        touches: |it| it.is(Kind::IdentityProvider) && it.has(&["oidc", "github"]),
+        touches: Resource(|it| it.is(Kind::IdentityProvider) && it.has(&["oidc", "github"])),
     },
     Change {
         after: Release::V0_5,
@@ -137,7 +187,7 @@ pub const CHANGES: &[Change] = &[
             delay.",
         remedy: "Leave room for one backup on each node's disk.",
         page: "backups.md",
-        touches: |it| it.is(Kind::ClusterConfig) && it.has(&["backups"]),
+        touches: Resource(|it| it.is(Kind::ClusterConfig) && it.has(&["backups"])),
     },
     Change {
         after: Release::V0_5,
@@ -145,7 +195,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A guard waits for up to a minute if its moderation service throttles.",
         remedy: "",
         page: "guards.md",
-        touches: |it| it.has(&["external"]),
+        touches: Resource(|it| it.has(&["external"])),
     },
     Change {
         after: Release::V0_5,
@@ -154,7 +204,7 @@ pub const CHANGES: &[Change] = &[
             go back, 0.5.0 shows and uploads them still encrypted.",
         remedy: "Read them with `octeliumctl logs -o json`, or from the archive.",
         page: "details/records.md#sealed-headers-and-bodies",
-        touches: |it| it.has(&["visibility"]),
+        touches: Resource(|it| it.has(&["visibility"])),
     },
     Change {
         after: Release::V0_5,
@@ -162,7 +212,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A file of access records doesn't expire before its upload.",
         remedy: "",
         page: "records.md",
-        touches: |it| it.is(Kind::ClusterConfig) && it.has(&["records"]),
+        touches: Resource(|it| it.is(Kind::ClusterConfig) && it.has(&["records"])),
     },
     Change {
         after: Release::V0_5,
@@ -171,7 +221,7 @@ pub const CHANGES: &[Change] = &[
             that are cut off can exceed `maxConcurrent` by their parts, until running calls end.",
         remedy: "",
         page: "failure-modes.md",
-        touches: |it| it.has(&["maxConcurrent"]),
+        touches: Resource(|it| it.has(&["maxConcurrent"])),
     },
     Change {
         after: Release::V0_5,
@@ -180,7 +230,7 @@ pub const CHANGES: &[Change] = &[
             refuses, for `viewAgeMax` after a node has fallen silent.",
         remedy: "",
         page: "failure-modes.md",
-        touches: |it| it.has(&["mark"]),
+        touches: Resource(|it| it.has(&["mark"])),
     },
     Change {
         after: Release::V0_4,
@@ -190,7 +240,7 @@ pub const CHANGES: &[Change] = &[
         remedy: "If clients or plugins add parameters, list them in `forwardQuery` once all nodes are upgraded. To \
             avoid an interruption, first give that server its own Service.",
         page: "details/mcp.md#how-requests-reach-a-server",
-        touches: |it| it.withholds_query(),
+        touches: Resource(|it| it.withholds_query()),
     },
     Change {
         after: Release::V0_4,
@@ -199,7 +249,7 @@ pub const CHANGES: &[Change] = &[
             `endpoint` or `/mcp`. It used to get the request's path.",
         remedy: "Remove the slash to keep sending it the request's path.",
         page: "details/mcp.md#how-requests-reach-a-server",
-        touches: |it| it.servers().any(|server| server.is_at_endpoint.get().is_none()),
+        touches: Resource(|it| it.servers().any(|server| server.is_at_endpoint.get().is_none())),
     },
     Change {
         after: Release::V0_4,
@@ -207,7 +257,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A tool from an API differs from its pin, so it is hidden and refused.",
         remedy: "Review and accept it with `octeliumctl mcp pin SERVICE` after the upgrade.",
         page: "mcp.md#tools-from-an-api",
-        touches: |it| it.has_outdated_pin(),
+        touches: Resource(|it| it.has_outdated_pin()),
     },
     Change {
         after: Release::V0_4,
@@ -215,7 +265,7 @@ pub const CHANGES: &[Change] = &[
         effect: "Multipart uploads and operations that share a path become tools.",
         remedy: "Check that your rules cover them.",
         page: "mcp.md#tools-from-an-api",
-        touches: |it| it.has_new_tools(),
+        touches: Resource(|it| it.has_new_tools()),
     },
     Change {
         after: Release::V0_4,
@@ -224,7 +274,7 @@ pub const CHANGES: &[Change] = &[
             applies to prompts, resources or handshakes.",
         remedy: "Give those their own rules.",
         page: "mcp.md",
-        touches: |it| it.mentions(&["mcp.annotations"]),
+        touches: Resource(|it| it.mentions(&["mcp.annotations"])),
     },
     Change {
         after: Release::V0_4,
@@ -233,7 +283,7 @@ pub const CHANGES: &[Change] = &[
         remedy: "If clients' forms may not fit, set `isShadow` first. Once all nodes are upgraded, replace it with \
             the exception `body` for those operations.",
         page: "details/openapi.md#what-is-checked",
-        touches: |it| it.checks_multipart(),
+        touches: Resource(|it| it.checks_multipart()),
     },
     Change {
         after: Release::V0_4,
@@ -241,7 +291,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An operation with its own `servers` moves to that entry's path.",
         remedy: "Remove the entry from the document to keep the old path.",
         page: "details/openapi.md",
-        touches: |it| it.operations().any(|operation| !operation.prefix.is_empty()),
+        touches: Resource(|it| it.operations().any(|operation| !operation.prefix.is_empty())),
     },
     Change {
         after: Release::V0_4,
@@ -251,7 +301,7 @@ pub const CHANGES: &[Change] = &[
         remedy: "If a rule allows a final path parameter only with such a suffix, name it in \
             `multiSegmentParameters`.",
         page: "details/openapi.md#requests-that-may-be-another-operation",
-        touches: |it| it.mentions(&["request.openapi"]),
+        touches: Resource(|it| it.mentions(&["request.openapi"])),
     },
     Change {
         after: Release::V0_4,
@@ -261,7 +311,7 @@ pub const CHANGES: &[Change] = &[
             `X-Forwarded-Method`.",
         remedy: "Remove the headers that callers shouldn't see from its denials.",
         page: "external-authorization.md#what-its-response-does",
-        touches: |it| it.has(&["externalAuthorization"]),
+        touches: Resource(|it| it.has(&["externalAuthorization"])),
     },
     Change {
         after: Release::V0_4,
@@ -270,7 +320,7 @@ pub const CHANGES: &[Change] = &[
             names.",
         remedy: "Name a provider on the node's own machine in `issuerURL`.",
         page: "upstreams.md",
-        touches: |it| it.has(&["denyLocalAddresses"]) && it.has(&["userToken"]),
+        touches: Resource(|it| it.has(&["denyLocalAddresses"]) && it.has(&["userToken"])),
     },
     Change {
         after: Release::V0_4,
@@ -280,7 +330,7 @@ pub const CHANGES: &[Change] = &[
         remedy: "Give real administrators a Policy such as `octelium-api-full-access`, and then turn \
             `explicitAdministrators` on.",
         page: "editions.md#what-differs",
-        touches: |it| it.is_accidental_administrator,
+        touches: Resource(|it| it.is_accidental_administrator),
     },
     Change {
         after: Release::V0_4,
@@ -288,7 +338,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A key or token whose creator has left no longer administers.",
         remedy: "Rotate it.",
         page: "leaving.md#replace-the-keys-that-they-made",
-        touches: |it| it.has_maker_who_left(),
+        touches: Resource(|it| it.has_maker_who_left()),
     },
     Change {
         after: Release::V0_4,
@@ -296,7 +346,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A team's rules and plugins see only a part of other callers.",
         remedy: "Rewrite any rule that reads the rest.",
         page: "details/teams.md#what-a-teams-rules-and-plugins-see",
-        touches: |it| it.is_of_team() && (it.mentions(&PRIVATE_FIELDS) || it.has(&["extProc"])),
+        touches: Resource(|it| it.is_of_team() && (it.mentions(&PRIVATE_FIELDS) || it.has(&["extProc"]))),
     },
     Change {
         after: Release::V0_4,
@@ -306,7 +356,7 @@ pub const CHANGES: &[Change] = &[
             must have those headers, and the same multipart boundary.",
         remedy: "Check that each key has an approver other than its creator.",
         page: "approvals.md",
-        touches: |it| it.has(&["approval"]),
+        touches: Resource(|it| it.has(&["approval"])),
     },
     Change {
         after: Release::V0_4,
@@ -315,7 +365,7 @@ pub const CHANGES: &[Change] = &[
             shared models, whatever their `payer` is.",
         remedy: "Check that the owners may have that access, and that the team's Budget covers them.",
         page: "teams.md#work-as-a-member",
-        touches: |it| it.is(Kind::Namespace) && it.has(&["owners"]) && it.has(&["sharedServices"]),
+        touches: Resource(|it| it.is(Kind::Namespace) && it.has(&["owners"]) && it.has(&["sharedServices"])),
     },
     Change {
         after: Release::V0_4,
@@ -324,7 +374,7 @@ pub const CHANGES: &[Change] = &[
             a Group, which refuse a model that has no such price.",
         remedy: "Check that the cluster has prices for the team's models.",
         page: "details/spending.md#prices-with-a-lent-secret",
-        touches: |it| it.is(Kind::Namespace) && it.has(&["lentSecrets"]),
+        touches: Resource(|it| it.is(Kind::Namespace) && it.has(&["lentSecrets"])),
     },
     Change {
         after: Release::V0_4,
@@ -332,7 +382,9 @@ pub const CHANGES: &[Change] = &[
         effect: "A `baseModel` has its price at any host.",
         remedy: "To keep your own server free, add `price: {input: 0}`.",
         page: "details/spending.md#how-names-are-matched",
-        touches: |it| it.objects().any(|target| target.contains_key("baseModel") && !target.contains_key("price")),
+        touches: Resource(|it| {
+            it.objects().any(|target| target.contains_key("baseModel") && !target.contains_key("price"))
+        }),
     },
     Change {
         after: Release::V0_4,
@@ -341,7 +393,7 @@ pub const CHANGES: &[Change] = &[
             reaches Google's models, which changes their vectors.",
         remedy: "If clients send `task_type`, stop that or embed your documents again.",
         page: "translation.md#embeddings-and-media",
-        touches: |it| it.serves_models() && it.mentions(&["gemini", "vertex", "googleapis", "bedrock"]),
+        touches: Resource(|it| it.serves_models() && it.mentions(&["gemini", "vertex", "googleapis", "bedrock"])),
     },
     Change {
         after: Release::V0_4,
@@ -349,7 +401,7 @@ pub const CHANGES: &[Change] = &[
         effect: "`llm.unsupported: DROP` also drops content, which LiteLLM doesn't.",
         remedy: "If `import litellm` wrote it, change it to `DROP_PARAMETERS` once all nodes are upgraded.",
         page: "litellm.md",
-        touches: |it| it.has_value("unsupported", "DROP"),
+        touches: Resource(|it| it.has_value("unsupported", "DROP")),
     },
     Change {
         after: Release::V0_4,
@@ -358,7 +410,7 @@ pub const CHANGES: &[Change] = &[
             `viewAgeMax`, so a partition can exceed them. Ceilings and a written `mode: STRICT` still refuse.",
         remedy: "Write `onUnavailable: DENY` to keep refusing.",
         page: "budgets.md#without-a-quorum",
-        touches: |it| it.has_default_budget(),
+        touches: Resource(|it| it.has_default_budget()),
     },
     Change {
         after: Release::V0_4,
@@ -367,7 +419,9 @@ pub const CHANGES: &[Change] = &[
         remedy: "If it only protects an upstream, add `onUnavailable: LOCAL` once all nodes are upgraded. Generated \
             gRPC clients call that `ON_UNAVAILABLE_LOCAL`.",
         page: "rate-limiting.md#without-a-quorum",
-        touches: |it| it.values("rateLimit").any(|limit| limit["onUnavailable"].is_null() && limit["mode"] != "LOCAL"),
+        touches: Resource(|it| {
+            it.values("rateLimit").any(|limit| limit["onUnavailable"].is_null() && limit["mode"] != "LOCAL")
+        }),
     },
     Change {
         after: Release::V0_4,
@@ -376,7 +430,7 @@ pub const CHANGES: &[Change] = &[
             mode, the latter needs all nodes to be upgraded.",
         remedy: "",
         page: "batches.md",
-        touches: |it| it.serves_models() && it.has(&["rateLimit"]),
+        touches: Resource(|it| it.serves_models() && it.has(&["rateLimit"])),
     },
     Change {
         after: Release::V0_4,
@@ -386,7 +440,7 @@ pub const CHANGES: &[Change] = &[
             it counts as one caller and one Service.",
         remedy: "",
         page: "usage.md#choose-who-pays",
-        touches: |it| it.is(Kind::Namespace) && it.has(&["team"]),
+        touches: Resource(|it| it.is(Kind::Namespace) && it.has(&["team"])),
     },
     Change {
         after: Release::V0_4,
@@ -395,7 +449,7 @@ pub const CHANGES: &[Change] = &[
             `perUser` cap still does.",
         remedy: "",
         page: "details/spending.md#payers",
-        touches: |it| it.is_replaced_by_team(),
+        touches: Resource(|it| it.is_replaced_by_team()),
     },
     Change {
         after: Release::V0_4,
@@ -403,7 +457,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A key's or User's Budget also counts at teams' Services.",
         remedy: "",
         page: "details/spending.md#teams",
-        touches: |it| it.is_of_team() && it.serves_models(),
+        touches: Resource(|it| it.is_of_team() && it.serves_models()),
     },
     Change {
         after: Release::V0_4,
@@ -411,7 +465,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A team's custom resources and routes obey the DENY rules on `ctx.api` that bind its owners.",
         remedy: "",
         page: "gitops.md#teams",
-        touches: |it| it.mentions(&["ctx.api"]) && it.has_value("effect", "DENY"),
+        touches: Resource(|it| it.mentions(&["ctx.api"]) && it.has_value("effect", "DENY")),
     },
     Change {
         after: Release::V0_4,
@@ -419,7 +473,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An existing lock counts as an administrator's.",
         remedy: "",
         page: "leaving.md",
-        touches: |it| it.is_of_team() && it.manifest["status"]["isLocked"] == true,
+        touches: Resource(|it| it.is_of_team() && it.manifest["status"]["isLocked"] == true),
     },
     Change {
         after: Release::V0_4,
@@ -428,7 +482,7 @@ pub const CHANGES: &[Change] = &[
             reports the part of a ceiling that a lost node holds.",
         remedy: "",
         page: "accounting.md#the-journal",
-        touches: |it| it.has(&["isCeiling"]) || it.has_value("estimate", "BOUND"),
+        touches: Resource(|it| it.has(&["isCeiling"]) || it.has_value("estimate", "BOUND")),
     },
     Change {
         after: Release::V0_4,
@@ -438,7 +492,7 @@ pub const CHANGES: &[Change] = &[
             listed fee instead of 0.",
         remedy: "",
         page: "details/spending.md#what-your-own-rates-change",
-        touches: |it| it.has(&["price", "prices"]),
+        touches: Resource(|it| it.has(&["price", "prices"])),
     },
     Change {
         after: Release::V0_4,
@@ -447,7 +501,7 @@ pub const CHANGES: &[Change] = &[
             `defaultOutputTokens`.",
         remedy: "",
         page: "details/spending.md#units",
-        touches: |it| it.serves_models(),
+        touches: Resource(|it| it.serves_models()),
     },
     Change {
         after: Release::V0_4,
@@ -455,7 +509,7 @@ pub const CHANGES: &[Change] = &[
         effect: "A request for an alias is fitted to its model even without a translation.",
         remedy: "",
         page: "translation.md#requests-in-the-models-own-protocol",
-        touches: |it| it.has(&["targets"]),
+        touches: Resource(|it| it.has(&["targets"])),
     },
     Change {
         after: Release::V0_4,
@@ -463,7 +517,7 @@ pub const CHANGES: &[Change] = &[
         effect: "Requests with Codex's items reach providers such as DeepSeek as Chat.",
         remedy: "",
         page: "translation.md#codexs-items",
-        touches: |it| it.serves_models(),
+        touches: Resource(|it| it.serves_models()),
     },
     Change {
         after: Release::V0_4,
@@ -472,7 +526,7 @@ pub const CHANGES: &[Change] = &[
             with Gemini loses its reasoning from before the upgrade, which `unsupported: REFUSE` refuses.",
         remedy: "",
         page: "translation.md",
-        touches: |it| it.serves_models() && it.mentions(&["vertex", "aiplatform"]),
+        touches: Resource(|it| it.serves_models() && it.mentions(&["vertex", "aiplatform"])),
     },
     Change {
         after: Release::V0_4,
@@ -481,7 +535,7 @@ pub const CHANGES: &[Change] = &[
             after 21 days instead of 36 hours, and holds its reservation until it ends.",
         remedy: "",
         page: "accounting.md#batches",
-        touches: |it| it.has_value("passThrough", "BATCHES"),
+        touches: Resource(|it| it.has_value("passThrough", "BATCHES")),
     },
     Change {
         after: Release::V0_4,
@@ -489,7 +543,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An `OPENAI_MODERATION` guard remembers allowed texts for an hour.",
         remedy: "",
         page: "guards.md#send-each-text-once",
-        touches: |it| it.has_value("format", "OPENAI_MODERATION"),
+        touches: Resource(|it| it.has_value("format", "OPENAI_MODERATION")),
     },
     Change {
         after: Release::V0_4,
@@ -498,7 +552,7 @@ pub const CHANGES: &[Change] = &[
             apply to them.",
         remedy: "",
         page: "details/stored-objects.md#keep-a-conversation-at-the-provider",
-        touches: |it| it.mentions(&["llm.texts"]),
+        touches: Resource(|it| it.mentions(&["llm.texts"])),
     },
     Change {
         after: Release::V0_4,
@@ -507,7 +561,7 @@ pub const CHANGES: &[Change] = &[
             result can have a second item, with headers.",
         remedy: "",
         page: "mcp.md#tools-from-an-api",
-        touches: |it| it.servers().any(|server| server.service.is_some()),
+        touches: Resource(|it| it.servers().any(|server| server.service.is_some())),
     },
     Change {
         after: Release::V0_4,
@@ -515,7 +569,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An endpoint is unhealthy after two failed health checks in a row.",
         remedy: "For one, as before, set `unhealthyThreshold: 1`.",
         page: "upstreams.md#health-checks",
-        touches: |it| it.has(&["healthCheck"]),
+        touches: Resource(|it| it.has(&["healthCheck"])),
     },
     Change {
         after: Release::V0_4,
@@ -523,7 +577,7 @@ pub const CHANGES: &[Change] = &[
         effect: "An endpoint that fails far more requests than the others is ejected.",
         remedy: "",
         page: "upstreams.md#failover",
-        touches: |it| it.has(&["loadbalance", "kubernetesService", "replicas"]),
+        touches: Resource(|it| it.has(&["loadbalance", "kubernetesService", "replicas"])),
     },
     Change {
         after: Release::V0_4,
@@ -531,7 +585,7 @@ pub const CHANGES: &[Change] = &[
         effect: "Recorded headers and bodies are kept on each node's disk for 30 days, with the access records.",
         remedy: "To keep none, start the nodes with `recordsBytesMax: 0`.",
         page: "records.md#choose-how-much-is-kept",
-        touches: |it| it.has(&["visibility"]),
+        touches: Resource(|it| it.has(&["visibility"])),
     },
     Change {
         after: Release::V0_4,
@@ -539,7 +593,7 @@ pub const CHANGES: &[Change] = &[
         effect: "The record of a cached 4xx no longer has `plugin`.",
         remedy: "",
         page: "access-record.md",
-        touches: |it| it.has(&["cache"]),
+        touches: Resource(|it| it.has(&["cache"])),
     },
     Change {
         after: Release::V0_4,
@@ -548,6 +602,6 @@ pub const CHANGES: &[Change] = &[
             only after five minutes. Its receiver has 30 s to answer, and a 410 disables it.",
         remedy: "",
         page: "details/notifications.md#outages",
-        touches: |it| it.is(Kind::Notifier),
+        touches: Resource(|it| it.is(Kind::Notifier)),
     },
 ];

@@ -16,19 +16,21 @@ pub enum Release {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
     /// It has all changes that this program knows.
     Current,
 }
 
 impl Release {
     /// Those whose changes are listed, the newest first.
-    pub const LISTED: [Self; 2] = [Self::V0_5, Self::V0_4];
+    pub const LISTED: [Self; 3] = [Self::V0_6, Self::V0_5, Self::V0_4];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::V0_3 => "0.3.0 or earlier",
             Self::V0_4 => "0.4.0",
             Self::V0_5 => "0.5.0",
+            Self::V0_6 => "0.6.0",
             Self::Current => "this version or a later one",
         }
     }
@@ -38,6 +40,7 @@ impl Release {
         match head.version.as_str() {
             "" if head.source.is_none() => Self::V0_3,
             "" => Self::V0_4,
+            "0.6.0" => Self::V0_6,
             _ => Self::Current,
         }
     }

@@ -1,14 +1,16 @@
 //! What the predicates of changes can ask about a resource.
 
 mod apis;
+mod rules;
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::HashSet, sync::Arc};
 
 use octelium_actors::{router::Route, sessions::makers::Maker};
 use octelium_api::{Kind, Object, budget, core, name, scope};
 use octelium_consensus::{State, Stored, state::Term};
 use serde_json::{Map, Value};
 
+pub(super) use self::rules::Rule;
 use super::Release;
 
 /// The fields whose keys and values an administrator chooses freely.
@@ -26,6 +28,8 @@ pub(super) struct Subject<'a> {
     /// Compiles a Service that this one names.
     pub compile: &'a dyn Fn(&str) -> Option<Route>,
     pub is_accidental_administrator: bool,
+    /// The names of the Services that serve models. For a Service, only those up to itself.
+    pub model_services: &'a HashSet<String>,
 }
 
 impl Subject<'_> {
@@ -33,20 +37,8 @@ impl Subject<'_> {
         self.stored.object.kind() == kind
     }
 
-    /// Its `spec`, and everything within that.
-    fn descendants(&self) -> impl Iterator<Item = &Value> {
-        let mut pending = vec![&self.manifest["spec"]];
-        std::iter::from_fn(move || {
-            let value = pending.pop()?;
-            let members = value.as_object().into_iter().flatten();
-            pending.extend(members.filter(|(key, _)| !FREE_FORM.contains(&key.as_str())).map(|(_, member)| member));
-            pending.extend(value.as_array().into_iter().flatten());
-            Some(value)
-        })
-    }
-
     pub fn objects(&self) -> impl Iterator<Item = &Map<String, Value>> {
-        self.descendants().filter_map(Value::as_object)
+        descendants(&self.manifest["spec"]).filter_map(Value::as_object)
     }
 
     /// The values of a field, at any depth.
@@ -65,12 +57,8 @@ impl Subject<'_> {
         self.values(field).any(|value| value == wanted || lists(value))
     }
 
-    /// Whether an expression, script or other text contains any of these, in any letter case. `a["b"]` and `a.?b` count as `a.b`.
     pub fn mentions(&self, words: &[&str]) -> bool {
-        self.descendants().filter_map(Value::as_str).any(|text| {
-            let text = text.to_ascii_lowercase().replace('[', ".").replace(['"', '\'', ']', '?'], "");
-            words.iter().any(|word| text.contains(&word.to_ascii_lowercase()))
-        })
+        mentions(&self.manifest["spec"], words)
     }
 
     pub fn serves_models(&self) -> bool {
@@ -116,6 +104,26 @@ impl Subject<'_> {
                 && self.state.memberships(user.object.name(), &spec.groups).into_iter().any(has_total)
         })
     }
+}
+
+/// A value, and everything within it.
+fn descendants(value: &Value) -> impl Iterator<Item = &Value> {
+    let mut pending = vec![value];
+    std::iter::from_fn(move || {
+        let value = pending.pop()?;
+        let members = value.as_object().into_iter().flatten();
+        pending.extend(members.filter(|(key, _)| !FREE_FORM.contains(&key.as_str())).map(|(_, member)| member));
+        pending.extend(value.as_array().into_iter().flatten());
+        Some(value)
+    })
+}
+
+/// Whether an expression, script or other text contains any of these, in any letter case. `a["b"]` and `a.?b` count as `a.b`.
+fn mentions(value: &Value, words: &[&str]) -> bool {
+    descendants(value).filter_map(Value::as_str).any(|text| {
+        let text = text.to_ascii_lowercase().replace('[', ".").replace(['"', '\'', ']', '?'], "");
+        words.iter().any(|word| text.contains(&word.to_ascii_lowercase()))
+    })
 }
 
 /// Whom a Budget is for, if it enforces a `total`.
