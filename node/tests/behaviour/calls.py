@@ -22,6 +22,16 @@ def post(url, body, headers=None):
     return http("POST", url, body, headers)
 
 
+def http2(request):
+    return request._replace(is_http2=True)
+
+
+def websocket(url, headers=None):
+    key = "dGhlIHNhbXBsZSBub25jZQ=="
+    handshake = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": key}
+    return get(url, handshake | (headers or {}))
+
+
 def chat(model, service="ai", headers=None, **members):
     return post(f"{service}/v1/chat/completions", {"model": model, "messages": MESSAGES} | members, headers)
 
@@ -49,7 +59,7 @@ def tool(name, url="tools/mcp", headers=None, **arguments):
 
 
 def api(method, **message):
-    """`method` starts with `core.`, `user.` or `control.`."""
+    """`method` starts with `auth.`, `core.`, `user.` or `control.`."""
     package, name = method.split(".")
     service = "control.v1.ControlService" if package == "control" else f"api.main.{package}.v1.MainService"
     return post(f"octelium-api/octelium.{service}/{name}", message)

@@ -1,6 +1,7 @@
 """The pairs of caller and request, in the order in which they are sent. directory.py says who the callers are."""
 
-from calls import api, batch, chat, get, http, mcp, post, tool, upload
+from browser import NAVIGATION
+from calls import api, batch, chat, get, http, http2, mcp, post, tool, upload, websocket
 from gateway import DOMAIN, TRUSTED_HOP
 from upstreams import MESSAGES
 
@@ -22,6 +23,7 @@ OWN_HEADERS = {
     "X-Custom": "1",
     "X-Octelium-Identity": "forged",
 }
+CONTINUATION = post("ai/v1/responses", {"model": "fast", "input": "Hi", "previous_response_id": "$response"})
 
 
 def plain(line, callers):
@@ -210,7 +212,7 @@ def stored_objects():
     """Ann has made the response, the file and the batch."""
     callers = "ann bob key-ann key-ann-fast task-fast task-short"
     yield plain("GET ai/v1/responses/$response", callers)
-    yield "continue the response", post("ai/v1/responses", {"model": "fast", "input": "Hi", "previous_response_id": "$response"}), callers
+    yield "continue the response", CONTINUATION, callers
     yield plain("GET ai/v1/files/$file", callers)
     yield "upload a batch for smart", upload("smart"), "fay ann task-fay-fast"
     yield "start a batch", batch(), "bob task-fast"
@@ -249,13 +251,84 @@ def administration():
     yield "delete its own Budget", api("core.DeleteBudget", name="key-admin-budget"), "key-admin-budget"
 
 
-def cases():
+def http2_callers():
+    yield "short by HTTP/2", http2(get("short/items?a=1&b=%2F")), "ann stranger anonymous"
+    yield "short with a body and headers by HTTP/2", http2(post("short/a%20b", {"a": 1}, OWN_HEADERS | FORWARDED)), "ann"
+    yield "routes/shop/../admin by HTTP/2", http2(get("routes/shop/../admin")), "ann"
+    yield "rules/ for another tenant by HTTP/2", http2(get("rules/", {"X-Tenant": "theirs"})), "ann"
+    yield "web with a cookie by HTTP/2", http2(get("web/", {"Cookie": "theme=dark; $token"})), "cookie-ann-web"
+    yield "web_read by HTTP/2", http2(tool("web_read")), "ann"
+    yield "stream from fast by HTTP/2", http2(chat("fast", stream=True)), "key-ai"
+
+
+def websockets():
+    yield "a WebSocket to short", websocket("short/live"), "ann stranger key-short task-fast locked anonymous"
+    yield "a WebSocket to open", websocket("open/live"), "anonymous"
+    yield "a WebSocket to routes/admin", websocket("routes/admin"), "fay ann"
+    yield "a WebSocket to read-only", websocket("read-only/live"), "fay stranger"
+    yield "a WebSocket to claims", websocket("claims/live"), "jwt-ann jwt-ann-reading"
+    for path in ["responses", "realtime?model=fast"]:
+        yield f"a WebSocket to ai/v1/{path}", websocket(f"ai/v1/{path}"), "ann"
+
+
+def jwts():
+    yield plain("GET claims/", "jwt-ann jwt-ann-reading jwt-ann-expired jwt-ann-elsewhere jwt-locked jwt-unknown ann")
+    yield plain("POST claims/", "jwt-ann jwt-ann-reading")
+    yield plain("GET short/without-providers", "jwt-ann")
+    yield "claims with a copy of the JWT", get("claims/", {"Authorization": "Bearer $token", "X-Copy": "$token"}), "jwt-ann"
+    yield "get a User by JWT", api("core.GetUser", name="ann"), "jwt-ann"
+
+
+def cookies():
+    cookie = {"Cookie": "$token; theme=dark"}
+    yield "open web without a cookie", get("web/", NAVIGATION), "anonymous"
+    yield "web with a cookie", get("web/", cookie), "cookie-ann-web cookie-ann-routes cookie-locked-web"
+    yield "routes/admin with a cookie", get("routes/admin", cookie), "cookie-fay-routes cookie-ann-routes"
+    yield "short with a token as the cookie", get("short/", {"Cookie": "octelium_auth=$token; theme=dark"}), "ann key-short revoked"
+    for origin in [f"web.{DOMAIN}", f"short.{DOMAIN}", "page.test"]:
+        headers = cookie | {"Origin": f"https://{origin}"}
+        yield f"a form from {origin}", post("web/", {}, headers), "cookie-ann-web"
+        yield f"a WebSocket from {origin}", websocket("web/live", headers), "cookie-ann-web"
+
+
+def closed_routes():
+    """A rule denies this caller three routes. If a later version opens a further one, its preview must name that rule."""
+    body = {"model": "anthropic/other-1", "messages": MESSAGES, "input": "Hi", "prompt": "Hi", "max_tokens": 50}
+    paths = "v1/chat/completions v1/messages v1/responses v1/completions api/chat api/generate v2/chat"
+    for path in [*paths.split(), "v1/realtime/client_secrets", "v1/live/sessions", "v1/alpha/search", "v1/containers", "v1/videos"]:
+        yield f"providers/{path} despite a rule", post(f"providers/{path}", body), "no-claude"
+
+
+def keys_of_0_5():
+    yield plain("GET short/", "old-key-short old-key-fast")
+    yield "list tools", mcp("tools/list"), "old-key-tools"
+    yield "orders_getOrder", tool("orders_getOrder", id=1), "old-key-tools"
+    for model in ["fast", "quick"]:
+        yield f"chat with {model}", chat(model), "old-key-fast old-key-ann-fast"
+    for url in ["ai/v1/responses/$response", "ai/v1/files/$file"]:
+        yield plain(f"GET {url}", "old-key-ann-fast")
+    yield "continue the response", CONTINUATION, "old-key-ann-fast"
+    yield "get one's status", api("user.GetStatus"), "old-key-fast"
+    yield "start a task", api("control.CreateTask"), "old-key-fast old-key-short"
+
+
+def keys_of_edition_2():
+    yield plain("GET short/", "new-key-ann-fast new-key-leaver-short")
+    for model in ["fast", "quick"]:
+        yield f"chat with {model}", chat(model), "new-key-ann-fast"
+    yield "get a User", api("core.GetUser", name="bob"), "new-key-admin"
+
+
+def cases(edition):
     """Each row's name, with its caller and request."""
     applications = [*access(), *forwarding(), *plugins(), *openapi(), *tools()]
     spending = [*ledger("at the start"), *models(), *translation(), *stored_objects(), *ledger("at the end")]
 
+    entrances = [*http2_callers(), *websockets(), *jwts(), *cookies(), *closed_routes()]
+    keys = [*keys_of_0_5(), *(keys_of_edition_2() if edition == 2 else [])]
+
     found = {}
-    for title, request, callers in [*applications, *spending, *administration()]:
+    for title, request, callers in [*applications, *spending, *administration(), *entrances, *keys]:
         for caller in callers.split():
             name = f"{caller}: {title}"
             assert name not in found, f"two cases are named `{name}`"

@@ -5,11 +5,13 @@ import json
 import tarfile
 from pathlib import Path
 
+import sso
+from browser import Browser
 from calls import api, batch, chat, get, post, tool, upload
 
 # Each logs in, and is a caller under this name.
 PEOPLE = """ann bob fay sam stranger leaver two-groups capped owner capped-owner viewer two-teams in-beta in-paused
-    admin auditor allow-all disabled locked deleted revoked""".split()
+    admin auditor allow-all disabled locked deleted revoked no-claude""".split()
 
 # The flags of `create key`.
 KEYS = {
@@ -42,6 +44,19 @@ KEYS = {
     "bot.zeta": "--user bot.zeta",
     "bot.paused": "--user bot.paused",
 }
+# These have their limits as the rules that 0.5.0 generated. Each has a User, a Service and models.
+KEYS_OF_0_5 = {
+    "old-key-ann-fast": ("ann", "ai", ["fast"]),
+    "old-key-fast": ("old-key-fast", "ai", ["fast"]),
+    "old-key-short": ("old-key-short", "short", []),
+    "old-key-tools": ("old-key-tools", "tools", []),
+}
+# These are created after the switch to edition 2.
+KEYS_OF_EDITION_2 = {
+    "new-key-ann-fast": "--user ann --model fast --service ai",
+    "new-key-leaver-short": "--user leaver --service short",
+    "new-key-admin": "--user admin --administer",
+}
 OWNERS_KEYS = {"bot.alpha": "--user bot.alpha", "fast.alpha": "--model fast --service ai.default --budget 5/day"}
 
 # Who starts each task, and with which limits.
@@ -64,6 +79,19 @@ TASKS = {
     "task-marked-child": ("task-marked", {}),
 }
 
+# The person of each bearer JWT, and the claims that differ from those of a valid one.
+JWTS = {
+    "jwt-ann": ("ann", {"scope": "read write"}),
+    "jwt-ann-reading": ("ann", {"scope": "read"}),
+    "jwt-ann-expired": ("ann", {"scope": "read", "exp": sso.ISSUED_AT + 120}),
+    "jwt-ann-elsewhere": ("ann", {"scope": "read", "aud": "others"}),
+    "jwt-locked": ("locked", {"scope": "read"}),
+    "jwt-unknown": ("unknown", {"scope": "read"}),
+}
+
+# The Services for which each person's browser has a cookie.
+COOKIES = {"ann": ["web", "routes"], "fay": ["routes"], "locked": ["web"]}
+
 LATER_CHANGES = [
     "create member capped-owner --team alpha --role owner",
     "delete member leaver --group staff",
@@ -79,16 +107,26 @@ LATER_CHANGES = [
 
 
 def fill(gateway):
-    root = (gateway.home / "data/root.token").read_text().strip()
+    root = gateway.handed_out["root-login"] = (gateway.home / "data/root.token").read_text().strip()
     gateway.control("apply manifests --wait", root)
 
     create_callers(gateway, root)
+    create_keys_of_0_5(gateway)
+    log_in_at_provider(gateway)
     work(gateway)
 
     for command in LATER_CHANGES:
         gateway.control(command, root)
     session = call(gateway, "revoked", api("user.GetStatus"))["session"]["metadata"]["name"]
     gateway.control(f"revoke session {session}", root)
+
+
+def switch_edition(gateway):
+    """Takes a filled directory to edition 2, as an administrator does who ignores the advice of `check edition`."""
+    root = gateway.handed_out["root-login"]
+    gateway.control("set clusterconfig spec.edition=2 --force --yes", root)
+    for name, flags in KEYS_OF_EDITION_2.items():
+        gateway.handed_out[name] = gateway.control(f"create key {name} {flags} --expire-in 90d", root)
 
 
 def call(gateway, caller, request):
@@ -104,9 +142,10 @@ def create_callers(gateway, root):
 
     logins = {}
     for name in PEOPLE:
-        credential = json.loads(gateway.control(f"create credential {name}-login --user {name} -o json", root))
+        credential = create_credential(gateway, f"{name}-login", type="AUTH_TOKEN", user=name)
         logins[name] = credential["authenticationToken"]["authenticationToken"]
-        tokens[name] = gateway.control("token", logins[name])
+        login = api("auth.AuthenticateWithAuthenticationToken", authenticationToken=logins[name])
+        tokens[name] = call(gateway, "anonymous", login)["accessToken"]
 
     for login, keys in [(root, KEYS), (logins["owner"], OWNERS_KEYS)]:
         for name, flags in keys.items():
@@ -117,6 +156,42 @@ def create_callers(gateway, root):
     for name, (parent, limits) in TASKS.items():
         tokens[name] = call(gateway, parent, api("control.CreateTask", name=name, **limits))["accessToken"]
     gateway.control("delete task task-ended", logins["ann"])
+
+
+def create_credential(gateway, name, **spec):
+    """Returns its token. It calls the API, which takes a fraction of the time that `octeliumctl` does."""
+    call(gateway, "root", api("core.CreateCredential", metadata={"name": name}, spec=spec))
+    return call(gateway, "root", api("core.GenerateCredentialToken", credentialRef={"name": name}))
+
+
+def create_keys_of_0_5(gateway):
+    def deny(name, allowed):
+        return {"name": name, "effect": "DENY", "priority": -4, "condition": {"none": {"of": allowed}}}
+
+    for name, (user, service, models) in KEYS_OF_0_5.items():
+        if user == name:
+            metadata = {"name": name, "annotations": {"octelium-delete-with-key": "true"}}
+            call(gateway, "root", api("core.CreateUser", metadata=metadata, spec={"type": "WORKLOAD"}))
+
+        is_service = {"match": f'ctx.service.metadata.name == "{service}.default"'}
+        rules = [deny("other-services", [is_service])]
+        if models:
+            rules.append(deny("other-models", [{"match": f'ctx.request.llm.model == "{model}"'} for model in models]))
+        rules.append({"name": "granted", "effect": "ALLOW", "priority": 4, "condition": is_service})
+
+        authorization = {"inlinePolicies": [{"name": "key", "spec": {"rules": rules}}]}
+        token = create_credential(gateway, name, type="API_KEY", user=user, expiresAt="2027-03-01T00:00:00Z", authorization=authorization)
+        gateway.handed_out[name] = token["accessToken"]["accessToken"]
+
+
+def log_in_at_provider(gateway):
+    for name, (person, claims) in JWTS.items():
+        gateway.handed_out[name] = sso.jwt(person, "apis", **claims)
+
+    for person, services in COOKIES.items():
+        browser = Browser(gateway, person)
+        for service in services:
+            gateway.handed_out[f"cookie-{person}-{service}"] = browser.log_in(service)
 
 
 def work(gateway):

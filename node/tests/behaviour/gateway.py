@@ -1,7 +1,9 @@
 """A real node with a stopped clock, and the two ways to call it: HTTPS and octeliumctl."""
 
 import http.client
+import io
 import json
+import os
 import queue
 import re
 import shlex
@@ -24,7 +26,10 @@ X509_V_FLAG_NO_CHECK_TIME = 0x200000
 
 
 class Request(NamedTuple):
-    """`$name` in the path, a header or the body stands for what the release handed out, and `$token` for the caller's token."""
+    """`$name` in the path, a header or the body stands for what the release handed out, and `$token` for the caller's token.
+
+    An empty `service` stands for the domain itself.
+    """
 
     service: str
     method: str
@@ -32,6 +37,7 @@ class Request(NamedTuple):
     headers: dict
     body: str
     source: str = "127.0.0.1"
+    is_http2: bool = False
 
 
 class Response(NamedTuple):
@@ -81,6 +87,14 @@ def wait_for_port(log):
     raise SystemExit(f"The node didn't start:\n{seen}")
 
 
+def exchange_message(websocket):
+    """Sends a text with a mask of zeros, and returns the payload of the next frame."""
+    websocket.sendall(b"\x81\x82\0\0\0\0Hi")
+    with websocket.makefile("rb") as frames:
+        _, length = frames.read(2)
+        return frames.read(length)
+
+
 class Gateway:
     def __init__(self, node, programs, home, environment, received, handed_out):
         self.node = node
@@ -123,10 +137,33 @@ class Gateway:
         if caller != "anonymous" and "$token" not in str(request):
             headers["Authorization"] = f"Bearer {self.handed_out[caller]}"
 
-        connection = self.connect(f"{request.service}.{DOMAIN}", request.source)
-        connection.request(request.method, fill(request.path), fill(request.body).encode() or None, headers)
+        host = f"{request.service}.{DOMAIN}".lstrip(".")
+        filled = request._replace(path=fill(request.path), headers=headers, body=fill(request.body))
+        return self.send_http2(host, filled) if request.is_http2 else self.send_http1(host, filled)
+
+    def send_http1(self, host, request):
+        connection = self.connect(host, request.source)
+        connection.request(request.method, request.path, request.body.encode() or None, request.headers)
         response = connection.getresponse()
-        return Response(response.status, response.headers, response.read().decode())
+        body = response.read()
+        if response.status == 101:
+            body = exchange_message(connection.sock)
+            connection.close()
+        return Response(response.status, response.headers, body.decode())
+
+    def send_http2(self, host, request):
+        """Python's library has no HTTP/2."""
+        command = ["curl", "--disable", "--silent", "--show-error", "--include", "--http2", "--path-as-is", "--request", request.method]
+        command += ["--cacert", self.home / "data/ca.pem", "--capath", self.home, "--connect-to", f"::127.0.0.1:{self.port}"]
+        command += [f"https://{host}{request.path}", *(["--data-raw", request.body] if request.body else [])]
+        for name, value in ({"User-Agent": "", "Accept": ""} | request.headers).items():
+            command += ["--header", f"{name}: {value}".rstrip()]
+
+        environment = self.environment | {"PATH": os.environ["PATH"]}
+        output = io.BytesIO(subprocess.check_output(command, env=environment, timeout=PATIENCE_SECONDS))
+        version, status, *_ = output.readline().split()
+        assert version == b"HTTP/2", version
+        return Response(int(status), http.client.parse_headers(output), output.read().decode())
 
     def connect(self, host, source):
         connection = self.connections.setdefault((host, source), http.client.HTTPSConnection(host, context=self.tls))

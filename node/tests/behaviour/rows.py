@@ -12,6 +12,8 @@ RANDOM = [
     (r"(?<=traceparent: 00-)[0-9a-f]{32}-[0-9a-f]{16}", "ID"),
     (r"(?<=x-request-id: )[0-9a-f]{32}", "ID"),
     (r"((?<=boundary=)|(?<=--))[0-9a-f]{32}", "BOUNDARY"),
+    (r"(?<=login\?request=)[\w.-]+", "SEALED"),
+    (r"(?<=set-cookie: )(__Host-octelium[\w-]*=)[^;]+", r"\1SEALED"),
 ]
 UID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
@@ -52,7 +54,9 @@ def of_response(response):
         if RESPONSE_HEADERS.fullmatch(name.lower()):
             yield f"< {name.lower()}: {value}"
 
-    if response.headers.get_content_type() == "application/json":
+    if response.status == 101:
+        yield f"message {response.body}"
+    elif response.headers.get_content_type() == "application/json":
         yield from of_body(json.loads(response.body))
 
 

@@ -1,6 +1,7 @@
-"""Reads and writes table.txt, and compares rows with it and with differences.toml."""
+"""Reads and writes the tables, and compares rows with them and with differences.toml."""
 
 import json
+import re
 from collections import Counter, defaultdict
 
 RECORD = "Record the table again with the last release's programs, as README.md describes."
@@ -55,9 +56,41 @@ def problems(recorded, observed, entries):
         )
 
 
+def newly_served(recorded, observed):
+    """The rows that the release refused and that now pass, or that now list more."""
+
+    def is_refused(lines):
+        # A browser without a Session is sent to the log-in.
+        return any(re.match(r"status [45]|status 303 UNAUTHENTICATED|error ", line) for line in lines)
+
+    def reaches_upstream(lines):
+        return any(line.startswith("1> ") for line in lines)
+
+    def listed(lines):
+        return {name for line in lines if line.startswith("lists ") for name in line.split()}
+
+    def is_newly_served(was, now):
+        gets_further = not is_refused(now) or (reaches_upstream(now) and not reaches_upstream(was))
+        return (is_refused(was) and gets_further) or not listed(now) <= listed(was)
+
+    return [name for name, lines in observed.items() if name in recorded and is_newly_served(recorded[name], lines)]
+
+
+def unannounced(served, entries, changes):
+    """A paragraph for each of these cases that no change of the preview announces."""
+    for name, (caller, request) in served.items():
+        quoted = [entry["preview"] for entry in entries if name in entry.get("rows", []) and entry.get("preview")]
+        if not any(words in change.text and change.concerns(caller, request) for words in quoted for change in changes):
+            yield (
+                f"The row `{name}` was refused and now passes, which is never a mere correction. Its entry needs `preview`: words of a "
+                f"change that `octelium-node preview` reports for this directory, with the resources concerned. It has {quoted or 'none'}."
+            )
+
+
 def is_complete(entry):
     has_lines = entry.get("was") or entry.get("now")
-    is_known = entry.keys() <= {"rows", "corrects", "was", "now", "only"} and entry.get("only") in (None, "stored", "created")
+    has_known_keys = entry.keys() <= {"rows", "corrects", "was", "now", "only", "edition", "preview"}
+    is_known = has_known_keys and entry.get("only") in (None, "stored", "created")
     return entry.get("rows") and entry.get("corrects") and has_lines and is_known
 
 

@@ -1,15 +1,22 @@
 """Mocks of applications, model providers and MCP servers. Each host has a port of its own, so `Host` needn't tell them apart."""
 
+import base64
+import hashlib
 import json
 import re
+import ssl
 import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
 from typing import NamedTuple
 
+import sso
+
 BATCH_LINE = {"custom_id": "1", "method": "POST", "url": "/v1/chat/completions"}
 MESSAGES = [{"role": "user", "content": "Hi"}]
+# RFC 6455, section 1.3.
+WEBSOCKET_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 
 class Received(NamedTuple):
@@ -137,11 +144,14 @@ HOSTS = {
     "anthropic.test": anthropic,
     "gemini.test": gemini,
     "bedrock.test": bedrock,
+    sso.HOST: lambda request: reply(sso.respond(request)),
 }
 
 
 def depends_on_timing(request):
-    """The node refreshes its lists of tools and models, and polls batches, by its own timers."""
+    """The node refreshes its lists of tools and models, polls batches and probes providers by its own timers."""
+    if request.host == sso.HOST:
+        return True
     if HOSTS[request.host] is mcp:
         return json.loads(request.body)["method"] in ["server/discover", "tools/list"]
     return request.method == "GET" and request.path.startswith(("/v1/models", "/v1/batches"))
@@ -159,12 +169,29 @@ def serve(host, received):
             if not depends_on_timing(request):
                 received.append(request)
 
+            if self.headers["Upgrade"] == "websocket":
+                return self.echo()
+
             status, headers, body = HOSTS[host](request)
             self.send_response_only(status)
             for name, value in (headers | {"Content-Length": len(body)}).items():
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(body.encode())
+
+        def echo(self):
+            """Accepts a WebSocket, and returns its first message, which must be a short one."""
+            digest = hashlib.sha1((self.headers["Sec-WebSocket-Key"] + WEBSOCKET_GUID).encode()).digest()
+            self.send_response_only(101)
+            self.send_header("Connection", "Upgrade")
+            self.send_header("Upgrade", "websocket")
+            self.send_header("Sec-WebSocket-Accept", base64.b64encode(digest).decode())
+            self.end_headers()
+
+            kind, length, *mask = self.rfile.read(6)
+            message = bytes(byte ^ mask[index % 4] for index, byte in enumerate(self.rfile.read(length & 0x7F)))
+            self.wfile.write(bytes([kind, len(message)]) + message)
+            self.close_connection = True
 
         def read_body(self):
             if "Transfer-Encoding" not in self.headers:
@@ -180,5 +207,9 @@ def serve(host, received):
 
     server = ThreadingTCPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
+    if host == sso.HOST:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(sso.PEM)
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return server.server_address[1]

@@ -45,11 +45,20 @@
 ---
 {kind: User, metadata: {name: disabled}, spec: {type: HUMAN, groups: [staff]}}
 ---
-{kind: User, metadata: {name: locked}, spec: {type: HUMAN, groups: [staff]}}
+{kind: User, metadata: {name: locked}, spec: {type: HUMAN, groups: [staff], email: locked@example.com}}
 ---
 {kind: User, metadata: {name: deleted}, spec: {type: HUMAN, groups: [staff]}}
 ---
 {kind: User, metadata: {name: revoked}, spec: {type: HUMAN, groups: [staff]}}
+---
+kind: User
+metadata: {name: no-claude}
+spec:
+  type: HUMAN
+  groups: [support]
+  authorization:
+    inlinePolicies:
+    - spec: {rules: [{effect: DENY, condition: {match: 'ctx.request.llm.route in ["CHAT_COMPLETIONS", "MESSAGES", "RESPONSES"]'}}]}
 ---
 {kind: User, metadata: {name: robot}, spec: {type: WORKLOAD, groups: [staff]}}
 ---
