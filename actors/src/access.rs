@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use octelium_api::{allow, name};
+use octelium_api::name;
 use octelium_mcp::Method;
 use octelium_openapi::Operation;
 use octelium_policy::{
@@ -142,8 +142,8 @@ fn or_without_model(
     {
         let policies: Vec<_> = policies_of(route, session).into_iter().map(AsRef::as_ref).collect();
         // The Service's `allow` has denied before any rule could ask for approval, and must not lift that.
-        if matches!(&denial.reason, Reason::PolicyMatch { rule, .. } if rule.name == allow::OF_SERVICE) {
-            let others = policies.iter().copied().filter(|policy| policy.origin().inline_name() != allow::OF_SERVICE);
+        if matches!(&denial.reason, Reason::PolicyMatch { rule, .. } if rule.origin.source().is_service_allow()) {
+            let others = policies.iter().copied().filter(|policy| !policy.origin().source().is_service_allow());
             let unbounded = AccessDecision::from(octelium_policy::decide(others, as_sent));
             if unbounded.reason.is_about_approval() {
                 return unbounded;

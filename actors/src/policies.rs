@@ -14,6 +14,7 @@ use octelium_api::{
     edition::HTTP_READ_ONLY,
     meta::ObjectReference,
     name, route,
+    source::{Generated, Source},
     validate::Violation,
 };
 use octelium_consensus::{State, Stored, state::is_compressed};
@@ -31,8 +32,6 @@ const TEMPLATE_BYTES_MAX: usize = 2 << 10;
 pub(crate) enum Role {
     /// They admit, as far as the Service's `allow` lets them.
     Written,
-    /// See [`Policy::into_grant`].
-    Grant,
     /// See [`Policy::compile_restricting`].
     Restriction,
 }
@@ -55,8 +54,8 @@ impl Key {
     }
 }
 
-/// An inline policy as it is encoded, its team and its role.
-type Text = (Vec<u8>, Option<String>, Role);
+/// An inline policy as it is encoded, its source, its team and its role.
+type Text = (Vec<u8>, Source, Option<String>, Role);
 
 /// See the module.
 #[derive(Default)]
@@ -137,7 +136,6 @@ fn compile(
         tracing::error!(?errors, "a shadow rule does not compile here: those of its policy are left out");
         Ok::<_, Vec<_>>(real)
     })?;
-    let policy = if role == Role::Grant { policy.into_grant() } else { policy };
     Ok(team.into_iter().fold(policy, Policy::of_team))
 }
 
@@ -181,13 +179,15 @@ impl PolicyCache {
             }
         }
         policies.extend(inline.map(|(place, policy)| {
-            self.versioned(Key::new(owner, place, team, role), || self.inline(owner, policy, team, role))
+            self.versioned(Key::new(owner, place, team, role), || {
+                self.inline(owner, policy, Source::Written, team, role)
+            })
         }));
         Collected { policies, names_policies: !names.is_empty() }
     }
 
     /// A policy that the cluster derives from a resource. `number` tells those of one resource apart.
-    pub(crate) fn derived(&self, owner: &Object, number: usize, policy: impl FnOnce() -> InlinePolicy) -> Arc<Policy> {
+    pub(crate) fn derived(&self, owner: &Object, number: usize, policy: impl FnOnce() -> Generated) -> Arc<Policy> {
         self.derived_in(None, owner, number, policy)
     }
 
@@ -197,11 +197,13 @@ impl PolicyCache {
         team: Option<&str>,
         owner: &Object,
         number: usize,
-        policy: impl FnOnce() -> InlinePolicy,
+        policy: impl FnOnce() -> Generated,
     ) -> Arc<Policy> {
         let owner = owner.reference();
-        let key = Key::new(&owner, usize::MAX - number, team, Role::Grant);
-        self.versioned(key, || self.inline(&owner, &policy(), team, Role::Grant))
+        self.versioned(Key::new(&owner, usize::MAX - number, team, Role::Written), || {
+            let Generated { policy, source } = policy();
+            self.inline(&owner, &policy, source, team, Role::Written)
+        })
     }
 
     /// A Policy as it is written, and as a restriction if it has been used as one.
@@ -252,14 +254,21 @@ impl PolicyCache {
         })
     }
 
-    fn inline(&self, owner: &ObjectReference, policy: &InlinePolicy, team: Option<&str>, role: Role) -> Arc<Policy> {
+    fn inline(
+        &self,
+        owner: &ObjectReference,
+        policy: &InlinePolicy,
+        source: Source,
+        team: Option<&str>,
+        role: Role,
+    ) -> Arc<Policy> {
         let has_template = owner.kind.parse().is_ok_and(is_compressed) && policy.encoded_len() <= TEMPLATE_BYTES_MAX;
-        let text = has_template.then(|| (policy.encode_to_vec(), team.map(str::to_owned), role));
+        let text = has_template.then(|| (policy.encode_to_vec(), source.clone(), team.map(str::to_owned), role));
         if let Some(template) = text.as_ref().and_then(|text| self.templates.lock().get(text).cloned()) {
             return Arc::new(Policy::clone(&template).with_owner(owner.clone().into()));
         }
 
-        let origin = Origin::Inline { owner: owner.clone().into(), name: policy.name.clone() };
+        let origin = Origin::Inline { owner: owner.clone().into(), name: policy.name.clone(), source };
         let compiled = match compile(policy.spec.clone().unwrap_or_default(), origin, team, role) {
             Ok(policy) => Arc::new(policy),
             Err(errors) => {

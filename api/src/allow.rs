@@ -7,6 +7,8 @@
 
 pub(crate) mod conditions;
 
+use std::sync::Arc;
+
 pub use self::conditions::caller_in;
 use self::conditions::{all, any, cel, literal, none};
 use crate::{
@@ -28,10 +30,11 @@ use crate::{
     llm::providers,
     long_form::routes::{anonymous, is_under, under, under_in_any_case},
     mcp,
+    source::{Generated, Source, Subject},
 };
 
 /// The path of the Service's own.
-pub const OF_SERVICE: &str = "spec.allow";
+pub(crate) const OF_SERVICE: &str = "spec.allow";
 /// The most that a Service can have.
 pub(crate) const FIELDS_MAX: usize = 256;
 /// Begins the term for the requests that the rule's own provider or model serves. The router resolves their names.
@@ -40,11 +43,6 @@ pub const MODEL_TERM: &str = "the model is ";
 pub const GRANT_TERM: &str = "another allow, a team's share or a key's grant admits the request";
 const STRONGEST: i32 = -4;
 pub(crate) const WEAKEST: i32 = 4;
-
-/// Whether a policy or rule of this name stands for an `allow`. A written name has no dot.
-pub fn is_field(name: &str) -> bool {
-    name.starts_with("spec.") && name.ends_with(".allow")
-}
 
 /// Every `allow` of a Service as it is written, with its path.
 pub fn fields(spec: &Spec) -> Vec<(String, &Allow)> {
@@ -133,28 +131,34 @@ pub fn callers(spec: &Spec) -> String {
 }
 
 /// The policies that stand for the `allow`s of a Service as it is written.
-pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
+pub fn policies(written: &Spec) -> Vec<Generated> {
     if fields(written).len() > FIELDS_MAX {
         // Validation refuses such a Service.
-        return vec![inline(OF_SERVICE, [(Effect::Deny, all(Vec::new()))])];
+        return vec![of_service(written, Effect::Deny, all(Vec::new()))];
     }
     let mut parts = routes(written);
     parts.extend(of_models(written).into_iter().map(Part::from));
     parts.extend(written.config.iter().flat_map(servers));
-    let own = written.allow.iter().map(|allow| inline(OF_SERVICE, [(Effect::Allow, caller_in(allow))]));
+    let own = written.allow.iter().map(|allow| of_service(written, Effect::Allow, caller_in(allow)));
     own.chain(parts.into_iter().map(Part::into_policy)).collect()
 }
 
 /// The policy by which a Service's own `allow` [bounds all others](crate::edition::Edition::allow_bounds_policies). Whoever is listed
 /// for an MCP server also needs the methods of the `handshake`.
-pub fn bound(written: &Spec, handshake: &[&str]) -> InlinePolicy {
+pub fn bound(written: &Spec, handshake: &[&str]) -> Generated {
     let of_servers = written.config.iter().flat_map(servers).map(|server| caller_in(server.allow));
     let is_handshake = cel(format!("ctx.request.mcp.method in {}", serde_json::json!(handshake)));
 
     let mut admitted = Vec::from_iter(written.allow.as_ref().map(caller_in));
     admitted.push(cel(GRANT_TERM.to_owned()));
     admitted.push(all(vec![any(of_servers.collect()), is_handshake]));
-    inline(OF_SERVICE, [(Effect::Deny, none(admitted))])
+    of_service(written, Effect::Deny, none(admitted))
+}
+
+fn of_service(written: &Spec, effect: Effect, condition: Condition) -> Generated {
+    let callers = Arc::new(written.allow.clone().unwrap_or_default());
+    let source = Source::Allow { subject: Subject::Service, callers };
+    Generated { policy: inline(OF_SERVICE, [(effect, condition)]), source }
 }
 
 /// The `allow` of a provider or a model.
@@ -190,13 +194,15 @@ pub fn of_models(written: &Spec) -> Vec<OfModels<'_>> {
 impl<'s> From<OfModels<'s>> for Part<'s> {
     fn from(OfModels { path, allow, name, is_provider }: OfModels<'s>) -> Self {
         let requests = cel([MODEL_TERM, if is_provider { "one of provider " } else { "" }, name].concat());
-        Self { path, allow, opens: requests.clone(), closes: requests }
+        let subject = if is_provider { Subject::Provider(name.into()) } else { Subject::Model(name.into()) };
+        Self { path, subject, allow, opens: requests.clone(), closes: requests }
     }
 }
 
 /// A route, provider, model or server with an `allow`.
 struct Part<'s> {
     path: String,
+    subject: Subject,
     allow: &'s Allow,
     /// The requests that it allows to those listed.
     opens: Condition,
@@ -206,10 +212,13 @@ struct Part<'s> {
 
 impl Part<'_> {
     /// The caller comes first in each rule, so that a caller's plan keeps only one of the two.
-    fn into_policy(self) -> InlinePolicy {
+    fn into_policy(self) -> Generated {
         let caller = caller_in(self.allow);
         let denies = all(vec![none(vec![caller.clone()]), self.closes]);
-        inline(&self.path, [(Effect::Deny, denies), (Effect::Allow, all(vec![caller, self.opens]))])
+        Generated {
+            policy: inline(&self.path, [(Effect::Deny, denies), (Effect::Allow, all(vec![caller, self.opens]))]),
+            source: Source::Allow { subject: self.subject, callers: Arc::new(self.allow.clone()) },
+        }
     }
 }
 
@@ -241,6 +250,7 @@ fn routes(spec: &Spec) -> Vec<Part<'_>> {
         let outside_inner = none(inner.map(|other| matches(under, other)).collect());
         parts.push(Part {
             path: format!("spec.routes[{index}].allow"),
+            subject: Subject::Route(path.into()),
             allow,
             opens: all(vec![matches(under, path), outside_inner.clone()]),
             // Many frameworks serve `/ADMIN` as `/admin`.
@@ -254,9 +264,16 @@ fn servers(config: &Config) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     for (index, server) in mcp_block(config).into_iter().flat_map(|block| &block.servers).enumerate() {
         let Some(allow) = &server.allow else { continue };
-        let requests = cel(format!("ctx.request.mcp.server == {}", literal(mcp::server_name(server))));
+        let name = mcp::server_name(server);
+        let requests = cel(format!("ctx.request.mcp.server == {}", literal(name)));
         let path = format!("spec.config{}.mcp.servers[{index}].allow", infix(config));
-        parts.push(Part { path, allow, opens: requests.clone(), closes: requests });
+        parts.push(Part {
+            path,
+            subject: Subject::Server(name.into()),
+            allow,
+            opens: requests.clone(),
+            closes: requests,
+        });
     }
     parts
 }

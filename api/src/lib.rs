@@ -46,6 +46,7 @@ pub mod review;
 pub mod revision;
 pub mod route;
 pub mod scope;
+pub mod source;
 pub mod status;
 pub mod subrequests;
 pub mod suggest;

@@ -17,14 +17,12 @@ use std::borrow::Cow;
 
 use crate::{
     allow,
-    core::{
-        InlinePolicy,
-        service::{
-            Spec,
-            spec::{Config, Mode, config::Type},
-        },
+    core::service::{
+        Spec,
+        spec::{Config, Mode, config::Type},
     },
     llm, mcp, require,
+    source::Generated,
     validate::Violation,
 };
 
@@ -94,7 +92,7 @@ pub fn written_out(spec: &Spec) -> Cow<'_, Spec> {
     let policies = policies(spec);
     if !policies.is_empty() {
         let long = long.to_mut();
-        long.authorization.get_or_insert_default().inline_policies.extend(policies);
+        long.authorization.get_or_insert_default().inline_policies.extend(policies.into_iter().map(|it| it.policy));
         long.allow = None;
         long.require.clear();
     }
@@ -102,13 +100,8 @@ pub fn written_out(spec: &Spec) -> Cow<'_, Spec> {
 }
 
 /// The inline policies that stand for a Service's `allow`s and `require`s.
-pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
-    [allow::policies(written), require::policies(written)].concat()
-}
-
-/// Whether the policy with this name is one of those.
-pub fn is_field(name: &str) -> bool {
-    allow::is_field(name) || require::is_field(name)
+pub fn policies(written: &Spec) -> Vec<Generated> {
+    allow::policies(written).into_iter().chain(require::policies(written)).collect()
 }
 
 /// Writes out `upstream`, `routes`, `egress` and the defaults of a short Service.

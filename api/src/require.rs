@@ -12,19 +12,10 @@ use crate::{
         service::Spec,
     },
     long_form::routes::under_in_any_case,
+    source::{Generated, Source, Subject},
 };
 
-/// Whether a policy of this name stands for a `require`. A written name has no dot.
-pub fn is_field(name: &str) -> bool {
-    name.starts_with("spec.") && name.ends_with(".require")
-}
-
-/// What records and explanations call a requirement of the policy with this name, such as `spec.require[0]`.
-pub fn rule_name(policy: &str, index: usize) -> String {
-    format!("{}[{index}]", if is_field(policy) { policy } else { "require" })
-}
-
-/// Whether it is a [`rule_name`].
+/// Whether a record or an approval names a requirement by this name, such as `spec.require[0]`, and not a rule.
 pub fn is_rule_name(name: &str) -> bool {
     name.contains("require[")
 }
@@ -51,18 +42,21 @@ pub fn fields(spec: &Spec) -> impl Iterator<Item = Field<'_>> {
 }
 
 /// The policies that stand for them.
-pub fn policies(written: &Spec) -> Vec<InlinePolicy> {
+pub fn policies(written: &Spec) -> Vec<Generated> {
     let ignore_outside = |path| EnforcementRule {
         condition: Some(none(vec![allow::on_path(written, under_in_any_case, path)])),
         effect: Effect::Ignore.into(),
     };
-    let policy = |Field { owner, under, requirements }| InlinePolicy {
-        name: format!("{owner}.require"),
-        spec: Some(policy::Spec {
+    let generated = |Field { owner, under, requirements }| {
+        let spec = policy::Spec {
             require: requirements.to_vec(),
             enforcement_rules: under.into_iter().map(ignore_outside).collect(),
             ..Default::default()
-        }),
+        };
+        Generated {
+            policy: InlinePolicy { name: format!("{owner}.require"), spec: Some(spec) },
+            source: Source::Requirement(under.map_or(Subject::Service, |path| Subject::Route(path.into()))),
+        }
     };
-    fields(written).map(policy).collect()
+    fields(written).map(generated).collect()
 }

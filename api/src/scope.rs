@@ -23,9 +23,10 @@ use crate::{
     },
     edition::Edition,
     manifest, name,
+    source::{Generated, Source},
 };
 
-/// The name of the [`grant_policy`]. A written name has no dot.
+/// The path of a key's `grants`, and the name of its [`grant_policy`].
 pub const GRANTS: &str = "spec.grants";
 /// The most names in each list of a key.
 pub const NAMES_MAX: usize = 256;
@@ -72,7 +73,7 @@ pub fn may_administer(spec: &Spec, edition: Edition) -> bool {
 }
 
 /// The policy that stands for a key's `grants`. At the last priority, it overrides no DENY rule.
-pub fn grant_policy(grants: &[String]) -> Option<InlinePolicy> {
+pub fn grant_policy(grants: &[String]) -> Option<Generated> {
     let is_service =
         |service: &String| cel(format!("ctx.service.metadata.name == {}", literal(&name::canonical_service(service))));
     let rule = || Rule {
@@ -83,7 +84,8 @@ pub fn grant_policy(grants: &[String]) -> Option<InlinePolicy> {
         ..Rule::default()
     };
     let spec = || policy::Spec { rules: vec![rule()], ..Default::default() };
-    (!grants.is_empty()).then(|| InlinePolicy { name: GRANTS.to_owned(), spec: Some(spec()) })
+    let policy = || InlinePolicy { name: GRANTS.to_owned(), spec: Some(spec()) };
+    (!grants.is_empty()).then(|| Generated { policy: policy(), source: Source::Grants })
 }
 
 /// Whether `user` was made for the key with this name, and so is nobody else.

@@ -132,7 +132,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 llm::providers::check(spec, &mut report);
                 // A faulty provider would be reported again, in terms of configurations that nobody wrote.
                 if report.list.len() == earlier {
-                    service::check(&expanded, &mut report);
+                    service::check(&expanded, spec, &mut report);
                     llm::check(&expanded, &mut report);
                 }
                 mcp::check(&expanded, &mut report);

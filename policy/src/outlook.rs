@@ -7,7 +7,7 @@ mod terms;
 
 use std::ops::BitAnd;
 
-use octelium_api::{allow, core};
+use octelium_api::core;
 
 use crate::{Budget, Context, Effect, EvalError, Policy, Step, access::Input, policy::Rule, trace::Tracer};
 
@@ -169,7 +169,7 @@ impl<'p> Outlook<'p> {
                 if rule.id.approval.is_some() && (rule.id.is_requirement || rule.id.priority <= exempt_above) {
                     outlook.approvals.extend(step(index));
                 }
-                if rule.mark.is_some() && rule.requirement.is_some() {
+                if rule.mark.is_some() && rule.id.requirement.is_some() {
                     outlook.marks.extend(step(index));
                 }
             }
@@ -227,12 +227,11 @@ impl<'p> Step<'p> {
 
     /// The requirement that its rule stands for.
     pub fn written_requirement(&self) -> Option<&'p core::Requirement> {
-        let rule = self.policy.all_rules().iter().find(|rule| std::ptr::eq(&*rule.source, self.source))?;
-        rule.requirement.as_deref()
+        self.rule?.requirement.as_deref()
     }
 
-    /// Whether it is the rule of [`allow::bound`].
+    /// Whether it is the rule of [`octelium_api::allow::bound`].
     pub fn is_bound(&self) -> bool {
-        self.effect == "DENY" && self.policy.origin().inline_name() == allow::OF_SERVICE
+        self.effect == "DENY" && self.policy.origin().source().is_service_allow()
     }
 }

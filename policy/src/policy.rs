@@ -7,8 +7,12 @@ mod resource_rules;
 use std::{cell::Cell, ops::Range, sync::Arc};
 
 use octelium_api::{
-    Reference, allow,
-    core::policy::{Spec, spec},
+    Reference,
+    core::{
+        Requirement,
+        policy::{Spec, spec},
+    },
+    source::Source,
 };
 use prost_reflect::prost::Message;
 
@@ -38,6 +42,8 @@ pub enum Origin {
         owner: Reference,
         /// The policy's own name, maybe empty.
         name: String,
+        /// What it stands for.
+        source: Source,
     },
     /// A policy that comes with the program.
     BuiltIn(String),
@@ -47,6 +53,11 @@ impl Origin {
     /// The name of an inline policy. Empty for others.
     pub fn inline_name(&self) -> &str {
         if let Self::Inline { name, .. } = self { name } else { "" }
+    }
+
+    /// What an inline policy stands for. All others are written.
+    pub fn source(&self) -> &Source {
+        if let Self::Inline { source, .. } = self { source } else { &Source::Written }
     }
 }
 
@@ -67,6 +78,8 @@ pub struct RuleId {
     pub is_requirement: bool,
     /// Who must agree to what it allows.
     pub approval: Option<spec::rule::Approval>,
+    /// The entry of a `require` that it stands for.
+    pub requirement: Option<Box<Requirement>>,
 }
 
 /// A compiled policy.
@@ -106,8 +119,6 @@ pub(crate) struct Rule {
     pub condition: Condition,
     /// The condition as it is written, for explanations.
     pub source: Box<octelium_api::core::Condition>,
-    /// The requirement that it stands for.
-    pub requirement: Option<Box<octelium_api::core::Requirement>>,
 }
 
 #[derive(Debug, Clone)]
@@ -173,7 +184,7 @@ impl Policy {
 
     fn compile_here(policy: &Spec, origin: Origin, path: &str, admits: bool) -> Result<Self, Vec<Error>> {
         let attrs = policy.attrs.as_ref().map_or_else(|| Value::map::<&str>([]), Value::from_struct);
-        let field = Some(origin.inline_name()).filter(|name| allow::is_field(name)).map(Box::from);
+        let field = origin.source().is_allow().then(|| origin.inline_name().into());
         let mut compiler = Compiler { attrs: Some(attrs.clone()), field, ..Compiler::default() };
         let origin = Arc::new(origin);
         for (name, count) in
@@ -212,7 +223,7 @@ impl Policy {
         Ok(Self {
             approval_slots: asking.fold(0, |used, rule| used | 1 << (OWN_SLOTS + slot(rule))),
             has_approvals: !policy.is_disabled && rules.iter().any(|rule| rule.id.approval.is_some()),
-            is_grant: compiler.field.is_some(),
+            is_grant: origin.source().is_grant(),
             origin,
             digest: digest([&*policy.encode_to_vec()]),
             disabled: policy.is_disabled,
@@ -238,7 +249,8 @@ impl Policy {
     #[must_use]
     pub fn with_owner(mut self, owner: Reference) -> Self {
         self.shadowed = self.shadowed.map(|all| Box::new(all.with_owner(owner.clone())));
-        self.origin = Arc::new(Origin::Inline { owner, name: self.origin.inline_name().to_owned() });
+        let name = self.origin.inline_name().to_owned();
+        self.origin = Arc::new(Origin::Inline { owner, name, source: self.origin.source().clone() });
         for rule in &mut self.rules {
             Arc::make_mut(&mut rule.id).origin = self.origin.clone();
         }
@@ -257,13 +269,7 @@ impl Policy {
         }
     }
 
-    /// Makes it one that names whom it admits where, as an `allow` does. No `allow` bounds such a policy.
-    #[must_use]
-    pub fn into_grant(self) -> Self {
-        Self { is_grant: true, ..self }
-    }
-
-    /// See [`Self::into_grant`].
+    /// See [`Source::is_grant`].
     pub fn is_grant(&self) -> bool {
         self.is_grant
     }
@@ -524,8 +530,9 @@ fn rule(compiler: &mut Compiler, rule: &spec::Rule, origin: &Arc<Origin>, path: 
         is_implicit: grants && !control_api::is_explicit(condition.node(), true),
         is_requirement: !admits && effect == Effect::Allow,
         approval: rule.approval.clone(),
+        requirement: None,
     };
-    Rule { id: Arc::new(id), effect, mark, condition, source, requirement: None }
+    Rule { id: Arc::new(id), effect, mark, condition, source }
 }
 
 fn enforcement_rule(compiler: &mut Compiler, rule: &spec::EnforcementRule, path: &str) -> EnforcementRule {

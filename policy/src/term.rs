@@ -39,7 +39,7 @@ pub(crate) enum Term {
     OpensModel(Box<str>),
     /// See [`ServiceView::closes`].
     ClosesModel(Box<str>),
-    /// A [grant](Policy::into_grant) of the caller or the Service allows the request.
+    /// A [grant](Policy::is_grant) of the caller or the Service allows the request.
     Granted,
     /// The request may change something. At a Service with `egress`, a fetch of git doesn't.
     Writes,

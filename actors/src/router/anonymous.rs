@@ -6,7 +6,7 @@ mod paths;
 use std::{collections::BTreeSet, sync::Arc};
 
 use octelium_api::{
-    Object, allow, config,
+    Object, config,
     core::service::{
         Spec,
         spec::{
@@ -52,9 +52,9 @@ impl AnonymousRoutes {
 
         // DENY rules and requirements hold as they do on the other paths.
         let mut policies = protected.policies.clone();
-        policies.retain(|policy| !allow::is_field(policy.origin().inline_name()));
+        policies.retain(|policy| !policy.origin().source().is_allow());
         let access = if policies.is_empty() { Access::Anonymous } else { Access::AnonymousWithPolicy };
-        policies.push(cache.derived(&stored.object, 0, anonymous_policy));
+        policies.push(cache.derived(&stored.object, super::policies::ANONYMOUS, anonymous_policy));
 
         let paths = Arc::new(OpenPaths::of(written));
         let identity_headers = identity_headers(protected, long);

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use octelium_api::{
-    Kind,
     core::{
         Condition, InlinePolicy, condition,
         namespace::spec::team::SharedService,
@@ -15,6 +14,7 @@ use octelium_api::{
         },
     },
     name::{self, API_NAMESPACE},
+    source::{Generated, SHARES, Source},
     team::Team,
 };
 use octelium_consensus::Stored;
@@ -26,7 +26,6 @@ use crate::policies::PolicyCache;
 
 const STRONGEST: i32 = -4;
 const WEAKEST: i32 = 4;
-const POLICY_NAME: &str = "team";
 
 /// A rule that the cluster derives from a team's `sharedServices`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,8 +45,7 @@ pub enum ShareRule {
 impl ShareRule {
     /// The one that a decision or an access record names, if any.
     pub fn of(origin: &Origin, rule_name: &str) -> Option<Self> {
-        let Origin::Inline { owner, name } = origin else { return None };
-        if owner.kind != Kind::Namespace.name() || name != POLICY_NAME {
+        if *origin.source() != Source::Shares {
             return None;
         }
 
@@ -91,7 +89,7 @@ pub fn of_own(cache: &PolicyCache, namespace: Option<&Arc<Stored>>) -> Arc<Polic
             rules.push(denial.when(exceeds));
         }
         rules.extend((!shared.is_empty()).then(|| ShareRule::Shared.when(any(shared))));
-        inline(POLICY_NAME, rules)
+        generated(SHARES, Source::Shares, rules)
     })
 }
 
@@ -105,7 +103,7 @@ pub fn of_member(cache: &PolicyCache, namespace: &Stored) -> Option<Arc<Policy>>
         };
         ShareRule::Shared.when(condition)
     };
-    let policy = || inline(POLICY_NAME, team.spec.shared_services.iter().map(allow).collect());
+    let policy = || generated(SHARES, Source::Shares, team.spec.shared_services.iter().map(allow).collect());
     Some(cache.derived(&namespace.object, 1, policy))
 }
 
@@ -138,8 +136,9 @@ fn listed(share: &SharedService) -> Option<(ShareRule, Vec<Condition>)> {
 }
 
 /// What `isAnonymous` means in a team: anybody is let in, unless a DENY rule says otherwise.
-pub fn anonymous_policy() -> InlinePolicy {
-    inline("anonymous", vec![rule("anybody", Effect::Allow, WEAKEST, of_type(condition::Type::MatchAny(true)))])
+pub fn anonymous_policy() -> Generated {
+    let anybody = rule("anybody", Effect::Allow, WEAKEST, of_type(condition::Type::MatchAny(true)));
+    generated("anonymous", Source::Anonymous, vec![anybody])
 }
 
 /// A team's User as rules see it: without the labels, tags and annotations by which the cluster's rules may know its own Users.
@@ -150,8 +149,8 @@ pub fn without_labels(user: &Stored) -> Arc<Stored> {
     Arc::new(user)
 }
 
-fn inline(name: &str, rules: Vec<Rule>) -> InlinePolicy {
-    InlinePolicy { name: name.to_owned(), spec: Some(Spec { rules, ..Spec::default() }) }
+fn generated(name: &str, source: Source, rules: Vec<Rule>) -> Generated {
+    Generated { policy: InlinePolicy { name: name.to_owned(), spec: Some(Spec { rules, ..Spec::default() }) }, source }
 }
 
 fn rule(name: &str, effect: Effect, priority: i32, condition: Condition) -> Rule {

@@ -20,10 +20,6 @@ pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
 }
 
 fn check_fields(spec: &Spec, report: &mut Report) {
-    let inline = spec.authorization.iter().flat_map(|block| &block.inline_policies).enumerate();
-    for (index, _) in inline.filter(|(_, policy)| crate::long_form::is_field(&policy.name)) {
-        report.add(&format!("spec.authorization.inlinePolicies[{index}].name"), name::NOT_PLAIN);
-    }
     let fields = allow::fields(spec);
     if fields.len() > FIELDS_MAX {
         return report.add("spec", format!("has `allow` in {} places; at most {FIELDS_MAX}", fields.len()));

@@ -29,7 +29,8 @@ const ALT_NAME_BYTES_MAX: usize = 256;
 /// What a buffered body may have at most.
 const BODY_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
-pub(super) fn check(spec: &Spec, report: &mut Report) {
+/// `spec` is the long form of `written`.
+pub(super) fn check(spec: &Spec, written: &Spec, report: &mut Report) {
     let mode = Mode::try_from(spec.mode).unwrap_or_default();
     if spec.mode == Mode::Unset as i32 {
         report.add("spec.mode", "missing: HTTP or WEB");
@@ -39,7 +40,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     } else if RESERVED_PORTS.contains(&spec.port) {
         report.add("spec.port", format!("{} is reserved for health checks", spec.port));
     }
-    exposure(spec, mode, report);
+    exposure(spec, written, mode, report);
     values::attrs("spec.attrs", spec.attrs.as_ref(), report);
     if spec.config.is_none() && spec.dynamic_config.is_none() && !crate::route::is_routed(spec) {
         report.add("spec", "needs `upstream`, `routes`, `config` or `dynamicConfig`");
@@ -59,7 +60,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
     plugins::agree(spec, report);
 }
 
-fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
+fn exposure(spec: &Spec, written: &Spec, mode: Mode, report: &mut Report) {
     use Mode::{Grpc, Http, Kubernetes, Llm, Mcp, RdpWeb, Unset, Web};
     let enable_anonymous = spec.authorization.as_ref().is_some_and(|authorization| authorization.enable_anonymous);
     // A missing mode is reported elsewhere.
@@ -73,9 +74,9 @@ fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
         if !matches!(mode, Http | Web | Grpc | Mcp | Llm | Unset) {
             report.add("spec.isAnonymous", format!("a Service of mode {} can't be anonymous", mode.as_str_name()));
         }
-        let is_written = spec.authorization.as_ref().is_some_and(|list| {
-            !list.policies.is_empty()
-                || list.inline_policies.first().is_none_or(|it| !crate::require::is_field(&it.name))
+        let is_written = written.authorization.as_ref().is_some_and(|list| {
+            let has_policies = !list.policies.is_empty() || !list.inline_policies.is_empty();
+            has_policies || crate::require::fields(written).next().is_none()
         });
         if is_written && !enable_anonymous {
             report.add(
@@ -86,10 +87,8 @@ fn exposure(spec: &Spec, mode: Mode, report: &mut Report) {
     } else if enable_anonymous {
         report.add("spec.authorization.enableAnonymous", "needs `isAnonymous: true`");
     }
-    if let Some(list) = &spec.authorization {
-        let written =
-            list.inline_policies.iter().take_while(|policy| !crate::long_form::is_field(&policy.name)).count();
-        access::authorization("spec.authorization", &list.policies, &list.inline_policies[..written], report);
+    if let Some(list) = &written.authorization {
+        access::authorization("spec.authorization", &list.policies, &list.inline_policies, report);
     }
 }
 

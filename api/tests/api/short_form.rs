@@ -1,12 +1,14 @@
 //! `upstream` and `routes`: what they expand to, and what is said about mistakes. The router compiles only the expansion.
 
-use std::time::UNIX_EPOCH;
+use std::{mem::discriminant, time::UNIX_EPOCH};
 
 use octelium_api::{
     Object,
     core::service::Spec,
     long_form,
     manifest::{self, Limits},
+    scope,
+    source::{Generated, Source},
     validate,
 };
 use proptest::{prelude::*, test_runner::RngSeed};
@@ -64,5 +66,29 @@ proptest! {
             }
             Err(found) => prop_assert!(found.iter().all(|line| line.starts_with("spec.routes[0].")), "{:?}", found),
         }
+    }
+}
+
+#[test]
+fn a_record_tells_by_its_name_what_a_policy_stood_for() {
+    let routed = "upstream: 'h:80', allow: {}, require: [{readOnly: true}],
+                  routes: [{path: /a, allow: {}, require: [{readOnly: true}]}]";
+    let of_models = "config: {llm: {providers: [{type: VLLM, url: 'http://h', allow: {}}]}}";
+    let mut all = Vec::from_iter(scope::grant_policy(&["shop".to_owned()]));
+    all.extend([routed, of_models].iter().flat_map(|members| long_form::policies(&read(members).unwrap())));
+    assert_eq!(all.len(), 6);
+
+    for Generated { policy, source } in all {
+        let recorded = Source::of_recorded("Service", &policy.name);
+        assert_eq!(discriminant(&recorded), discriminant(&source), "{}", policy.name);
+        assert_eq!(recorded.is_service_allow(), source.is_service_allow(), "{}", policy.name);
+
+        let lookalike =
+            format!("upstream: 'h:80', authorization: {{inlinePolicies: [{{name: '{}', spec: {{}}}}]}}", policy.name);
+        let refusal = read(&format!("{lookalike}, require: [{{readOnly: true}}]")).unwrap_err().concat();
+        assert!(refusal.starts_with("spec.authorization.inlinePolicies[0].name: not a name"), "{refusal}");
+    }
+    for name in ["", "allow", "require", "grants", "team", "anonymous"] {
+        assert_eq!(Source::of_recorded("Service", name), Source::Written);
     }
 }

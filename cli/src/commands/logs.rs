@@ -6,7 +6,10 @@ use std::{
 };
 
 use clap::{ValueEnum, builder::NonEmptyStringValueParser};
-use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest, access_log_filter::View};
+use octelium_api::{
+    control::{AccessLogFilter, ReadAccessLogRequest, access_log_filter::View},
+    source::Source,
+};
 use prost_types::Timestamp;
 use serde_json::Value;
 
@@ -378,12 +381,13 @@ fn line(record: &Value, shows_id: bool) -> String {
         cells.push(format!("approved by {}", text(&record["approval"]["approvers"])));
     }
     if let Some(rule) = common["reason"]["details"].get("policyMatch").filter(|_| common["status"] == "DENIED") {
-        let names = [&rule["policy"]["policyRef"]["name"], &rule["inlinePolicy"]["name"], &rule["ruleName"]];
-        let mut names: Vec<_> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
+        let inline = &rule["inlinePolicy"]["name"];
+        let source = Source::of_recorded("Service", inline.as_str().unwrap_or_default());
         // The rule of a field has that field's path in its name.
-        if names.len() > 1 && octelium_api::long_form::is_field(names[0]) {
-            names.remove(0);
-        }
+        let inline =
+            if matches!(source, Source::Allow { .. } | Source::Requirement(_)) { &Value::Null } else { inline };
+        let names = [&rule["policy"]["policyRef"]["name"], inline, &rule["ruleName"]];
+        let names: Vec<_> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
         cells.push(names.join("/"));
     }
     cells.extend(record["shadow"].as_array().into_iter().flatten().map(shadow));

@@ -7,6 +7,7 @@ mod own_calls;
 pub(crate) mod permissions;
 pub mod policy_test;
 pub(crate) mod review;
+pub mod short_forms;
 pub(crate) mod tasks;
 pub(crate) mod tools;
 pub(crate) mod trial;

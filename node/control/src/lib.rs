@@ -56,7 +56,7 @@ pub use crate::{
     cluster::{
         archive, callers_ca, expiry, gossip_keys, handover::Departure, key_rotation, nodes, rescue::Rescued, sweep,
     },
-    explain::{models::ModelsQuestion, policy_test, tools::ToolsQuestion, upgrade_preview, why},
+    explain::{models::ModelsQuestion, policy_test, short_forms, tools::ToolsQuestion, upgrade_preview, why},
     identity::{approvals, auth::PrivateCause, connect, login, marks, oauth2, scim, tasks, user_tokens},
     reports::{access_log, content, last_uses::upkeep::LastUsesFile, traffic::statistics::Statistics},
     resources::{certificates, containers, history, owned},

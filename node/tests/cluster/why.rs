@@ -4,6 +4,7 @@ mod alike;
 mod apis;
 mod calls;
 mod samples;
+mod short_forms;
 
 use octelium_api::control::{ExplainDecisionRequest, Explanation, explanation::Verdict};
 use octelium_node::config::Settings;

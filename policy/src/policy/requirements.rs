@@ -9,7 +9,7 @@ use octelium_api::{
         condition::{self, Type},
         policy::{Spec, spec},
     },
-    require,
+    source::Source,
 };
 use serde_json::json;
 
@@ -64,14 +64,16 @@ pub(super) fn rule(
 
     let of: Vec<_> = texts.into_iter().map(Type::Match).map(written).collect();
     let source = if of.is_empty() { Type::MatchAny(true) } else { Type::All(condition::All { of }) };
+    let field = if matches!(origin.source(), Source::Requirement(_)) { origin.inline_name() } else { "require" };
     let id = RuleId {
         origin: Arc::clone(origin),
-        name: require::rule_name(origin.inline_name(), index),
+        name: format!("{field}[{index}]"),
         priority: -PRIORITY_MAX,
         is_shadow: false,
         is_implicit: false,
         is_requirement: true,
         approval: approval.clone(),
+        requirement: Some(Box::new(requirement.clone())),
     };
     Rule {
         id: Arc::new(id),
@@ -79,7 +81,6 @@ pub(super) fn rule(
         mark: (!mark.is_empty()).then(|| mark.as_str().into()),
         condition,
         source: Box::new(written(source)),
-        requirement: Some(Box::new(requirement.clone())),
     }
 }
 

@@ -43,7 +43,12 @@ impl Value {
             && let Some(granting) = key.spec.as_ref().and_then(|spec| octelium_api::scope::grant_policy(&spec.grants))
         {
             let mut key = key.clone();
-            key.spec.get_or_insert_default().authorization.get_or_insert_default().inline_policies.push(granting);
+            key.spec
+                .get_or_insert_default()
+                .authorization
+                .get_or_insert_default()
+                .inline_policies
+                .push(granting.policy);
             return Self::from_message(&Object::from(key).dynamic());
         }
         Self::from_message(&object.dynamic())

@@ -1,6 +1,6 @@
 //! Decisions as data: `tests/cases/decisions.yaml`.
 
-use octelium_api::{core, meta::ObjectReference};
+use octelium_api::{core, meta::ObjectReference, source::Source};
 use octelium_policy::{Context, Decision, Effect, Origin, Policy, Reason, could_allow, decide};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -49,7 +49,9 @@ fn origin(attached: &Attached) -> Origin {
         |name: &str| ObjectReference { name: name.to_owned(), uid: format!("uid-{name}"), ..Default::default() };
     match (&attached.name, &attached.owner) {
         (Some(name), None) => Origin::Named(named(name).into()),
-        (None, Some(owner)) => Origin::Inline { owner: named(owner).into(), name: String::new() },
+        (None, Some(owner)) => {
+            Origin::Inline { owner: named(owner).into(), name: String::new(), source: Source::Written }
+        }
         _ => panic!("a policy has either a name or an owner"),
     }
 }

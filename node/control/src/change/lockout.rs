@@ -16,10 +16,9 @@ use octelium_actors::{
     },
 };
 use octelium_api::{
-    Kind, Object, long_form,
+    Kind, Object,
     name::{self, API_NAMESPACE, API_SERVICE},
-    require,
-    scope::GRANTS,
+    source::Source,
 };
 use octelium_consensus::{Command, State, Write, state};
 use octelium_policy::{Context, Grpc, Origin, OwnedRequest, RuleId, Subject, Unknown};
@@ -259,10 +258,11 @@ impl ApiAccess {
 
 pub(crate) fn of_rule(rule: &RuleId) -> String {
     let name = match rule.name.as_str() {
-        _ if rule.origin.inline_name() == GRANTS => format!("`{GRANTS}`"),
+        _ if matches!(rule.origin.source(), Source::Allow { .. } | Source::Grants) => {
+            format!("`{}`", rule.origin.inline_name())
+        }
         "" => format!("a rule without a name (priority {})", rule.priority),
-        name if octelium_api::allow::is_field(name) => format!("`{name}`"),
-        name if require::is_rule_name(name) => format!("the requirement `{name}`"),
+        name if rule.requirement.is_some() => format!("the requirement `{name}`"),
         name => format!("the rule `{name}`"),
     };
     format!("{name} of {}", of_policy(&rule.origin))
@@ -272,10 +272,10 @@ pub(crate) fn of_policy(origin: &Origin) -> String {
     match origin {
         Origin::Named(policy) => format!("Policy `{}`", policy.name),
         // Its rules have the same name.
-        Origin::Inline { owner, name } if long_form::is_field(name) || name == GRANTS => {
+        Origin::Inline { owner, source: Source::Allow { .. } | Source::Requirement(_) | Source::Grants, .. } => {
             format!("{} `{}`", owner.kind, owner.name)
         }
-        Origin::Inline { owner, name } => {
+        Origin::Inline { owner, name, .. } => {
             let name = if name.is_empty() { String::new() } else { format!(" `{name}`") };
             format!("the inline policy{name} of {} `{}`", owner.kind, owner.name)
         }

@@ -14,7 +14,6 @@ use octelium_api::{
         PolicyTest, PolicyTestResult, TestPoliciesRequest, TestPoliciesResponse, explanation::Verdict,
         policy_test::Request,
     },
-    scope::GRANTS,
     validate::policy_test::{Expectation, REQUESTS_MAX, check},
 };
 use octelium_policy::{Origin, RuleId};
@@ -25,7 +24,7 @@ use crate::{
     Inner,
     change::{lockout::of_rule, plan::Actor, rejection::Rejection},
     explain::{
-        trial,
+        short_forms, trial,
         why::{self, Decided, Rights, World},
     },
     resources::apply::planned::Planned,
@@ -139,8 +138,7 @@ fn failure(expectation: &Expectation<'_>, decided: &Decided) -> Option<String> {
     if expectation.verdict != verdict {
         return Some(format!("it {outcome} {by}"));
     }
-    // Explanations call a key's grant by its field.
-    let is_named = |one: &RuleId| one.name == *rule || rule == GRANTS && one.origin.inline_name() == GRANTS;
+    let is_named = |one: &RuleId| one.name == *rule || short_forms::rule_name(&one.origin, &one.name) == rule;
     let named = || decided.rules().filter(|one| rule.is_empty() || is_named(one));
     let expected = [
         ("by the rule", rule, named().next().is_some()),

@@ -19,7 +19,6 @@ mod rights;
 mod routed;
 mod rules;
 mod sample;
-mod short_forms;
 mod tool;
 mod words;
 mod world;
@@ -46,7 +45,6 @@ pub use self::{
     case::{Case, Decided},
     recorded::Recorded,
     rights::Rights,
-    short_forms::allow_in_words,
     world::World,
 };
 use crate::{

@@ -73,6 +73,7 @@ fn wanted(session: &Arc<SessionEntry>, number: u32, blocks: &[rule::Approval]) -
             is_implicit: false,
             is_requirement: false,
             approval,
+            requirement: None,
         })
     };
     let mut digest = [0; 32];

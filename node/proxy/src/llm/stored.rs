@@ -26,7 +26,7 @@ use octelium_actors::{
 use octelium_api::text::prefix;
 use octelium_http::Headers;
 use octelium_llm::references::Layout;
-use octelium_policy::{Context, Origin, Policy, Value};
+use octelium_policy::{Context, Value};
 pub(crate) use octelium_tokens::owned::{Home, Opened, is_owned};
 use octelium_tokens::owned::{OwnerKeys, Stamp};
 
@@ -181,14 +181,10 @@ pub(super) fn new_home<'a>(
     let stores =
         |target: &Target| target.known.is_some_and(|known| matches!(&*known.name, "openai" | "azure" | "anthropic"));
     all.sort_by_key(|(_, target)| (!stores(target), target.is_standby));
-    let has_allow = route.policies.iter().any(is_allow);
+    let has_allow = route.policies.iter().any(|policy| policy.origin().source().is_allow());
     // With an unknown name, every wildcard seems open to a caller who is listed for one provider. An `allow` opens whole ones.
     let listed = all.iter().take_while(|_| has_allow).find(|it| may_use(it, true));
     Ok(listed.or_else(|| all.iter().find(|it| may_use(it, false))).map(|(_, target)| *target))
-}
-
-fn is_allow(policy: &Arc<Policy>) -> bool {
-    matches!(&**policy.origin(), Origin::Inline { name, .. } if octelium_api::allow::is_field(name))
 }
 
 /// Whether a raw ID, once sealed, would let its owner read a response, a conversation or another path.

@@ -7,6 +7,7 @@ use octelium_api::{
     Kind, Object,
     core::{namespace::spec::team::SharedService, service::spec::Mode},
     llm, mcp, name,
+    source::Source,
     team::Team,
     validate,
 };
@@ -115,12 +116,13 @@ impl Plan {
         });
         let written = if let Object::Service(resource) = service { resource.spec.as_ref() } else { None };
         let of_allows = written.map(octelium_api::long_form::policies).unwrap_or_default();
-        let inline = service.inline_policies().iter().chain(&of_allows);
-        let inline = inline.filter_map(|policy| Some((policy.name.clone(), policy.spec.as_ref()?)));
-        let compile = |(name, spec)| {
-            Policy::compile(spec, Origin::Inline { owner: service.reference().into(), name }, "spec").ok()
+        let inline = service.inline_policies().iter().map(|policy| (policy, Source::Written));
+        let inline = inline.chain(of_allows.iter().map(|it| (&it.policy, it.source.clone())));
+        let inline = inline.filter_map(|(policy, source)| Some((policy.name.clone(), source, policy.spec.as_ref()?)));
+        let compile = |(name, source, spec)| {
+            Policy::compile(spec, Origin::Inline { owner: service.reference().into(), name, source }, "spec").ok()
         };
-        named.map(|spec| (String::new(), spec)).chain(inline).filter_map(compile).collect()
+        named.map(|spec| (String::new(), Source::Written, spec)).chain(inline).filter_map(compile).collect()
     }
 }
 

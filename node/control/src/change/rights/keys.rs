@@ -10,7 +10,7 @@ use octelium_actors::{
     router::Route,
     sessions::{SessionEntry, table::assumed},
 };
-use octelium_api::{Kind, Object, allow, name};
+use octelium_api::{Kind, Object, name};
 use octelium_consensus::{State, state::Term};
 use octelium_policy::{Context, Policy, Restrictions, RuleId, Subject, Unknown, Value};
 use tonic::Code;
@@ -57,7 +57,7 @@ fn escaped(route: &Route, team: &str, sessions: [&SessionEntry; 2], now_unix_nan
         sessions.map(|session| {
             let all = policies_of(route, Some(session)).into_iter().map(AsRef::as_ref);
             // A Service's own `allow` only withholds a grant, and the team's share is one.
-            let all = all.filter(|policy: &&Policy| policy.origin().inline_name() != allow::OF_SERVICE);
+            let all = all.filter(|policy: &&Policy| !policy.origin().source().is_service_allow());
             let policies: Vec<_> = all.filter(|policy: &&Policy| policy.team().map(AsRef::as_ref) == author).collect();
             let context = context_of(route, Some(session), None, now_unix_nanos);
             Restrictions::of(&policies, Context { unknown: unknown.as_ref(), ..context })

@@ -1,7 +1,6 @@
 //! The grants of one holder after another.
 
 use std::{
-    cell::OnceCell,
     collections::{BTreeMap, HashMap, HashSet},
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::Arc,
@@ -380,7 +379,6 @@ impl<'a> Review<'a> {
                 selection,
                 unknown: caller.part,
                 has_model: query.model.is_some(),
-                parts: OnceCell::new(),
             };
             writer.words().map_or(NEVER, |written| number(words, numbers, written))
         })?;

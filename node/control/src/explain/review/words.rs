@@ -1,24 +1,21 @@
 //! Writes an [`Outlook`] as the names of its rules and one condition. As in `why`, a rule that the reader may not get is only named.
 
-mod short_forms;
-
-use std::cell::OnceCell;
+mod limits;
 
 use octelium_api::{
-    Kind, Object, allow,
+    Kind, Object,
     control::AccessGrant,
     core::{Condition, condition},
     name::canonical_service,
-    require, scope,
+    source::Source,
     team::Team,
     text::shorten,
 };
 use octelium_consensus::State;
 use octelium_policy::{EvalError, Origin, Outlook, Step};
 
-use self::short_forms::Parts;
 use super::selection::Selection;
-use crate::explain::why::approvers;
+use crate::explain::{short_forms, why::approvers};
 
 const SOURCE_BYTES_MAX: usize = 1_000;
 const TEXT_BYTES_MAX: usize = 4_000;
@@ -112,7 +109,6 @@ pub struct Writer<'a> {
     pub unknown: Option<&'static str>,
     /// Whether the outlook is that of one model.
     pub has_model: bool,
-    pub parts: OnceCell<Parts<'a>>,
 }
 
 impl<'a> Writer<'a> {
@@ -228,9 +224,8 @@ impl<'a> Writer<'a> {
 
     /// The team from whose `sharedServices` the cluster has made this rule.
     fn sharing_team(&self, step: &Step<'_>) -> Option<Team<'_>> {
-        let Origin::Inline { owner, name } = &**step.policy.origin() else { return None };
-        let namespace = &self.state.get(Kind::Namespace, &owner.uid)?.object;
-        Team::of(namespace).filter(|_| namespace.inline_policies().iter().all(|written| written.name != *name))
+        let Origin::Inline { owner, source: Source::Shares, .. } = &**step.policy.origin() else { return None };
+        Team::of(&self.state.get(Kind::Namespace, &owner.uid)?.object)
     }
 
     /// What the share of such a rule lists. Nobody has written its expression, or would know it.
@@ -272,10 +267,8 @@ fn holds(step: &Step<'_>) -> Formula {
 fn name(step: &Step<'_>) -> String {
     let policy = match &**step.policy.origin() {
         Origin::Named(policy) => format!("Policy {}", policy.name),
-        Origin::Inline { name, .. } if allow::is_field(name) => return format!("the Service's {name}"),
-        Origin::Inline { name, .. } if require::is_field(name) => return format!("the Service's {name}"),
-        Origin::Inline { name, .. } if name == scope::GRANTS => return "the key's grant".to_owned(),
-        Origin::Inline { owner, name } => {
+        origin if let Some(title) = short_forms::title(origin) => return title,
+        Origin::Inline { owner, name, .. } => {
             let policy = if name.is_empty() { "policy".to_owned() } else { format!("policy {name}") };
             match owner.kind.as_str() {
                 "Group" | "Namespace" => format!("{} {}'s {policy}", owner.kind, owner.name),

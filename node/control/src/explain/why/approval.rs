@@ -2,7 +2,7 @@
 
 use octelium_api::{
     control::{
-        ExplainedRule, Explanation,
+        Explanation,
         explanation::{Cause, Verdict},
     },
     core::policy::spec::rule::Approval,
@@ -11,6 +11,7 @@ use octelium_http::Code;
 
 use super::{
     Recorded, requirements,
+    rules::DecidingRule,
     words::{Words, the_rule},
 };
 
@@ -19,7 +20,7 @@ pub(super) const REQUIRED: &str = "APPROVAL_REQUIRED";
 pub(super) const APPROVED: &str = "APPROVED";
 
 /// The rule of a decision, if it has asked for approval. The call of a tool may be allowed by one, while a rule of its API asks.
-fn asking<'r>(all: &Explanation, rule: Option<&'r ExplainedRule>) -> Option<&'r ExplainedRule> {
+fn asking<'r>(all: &Explanation, rule: Option<&'r DecidingRule>) -> Option<&'r DecidingRule> {
     rule.filter(|_| matches!(all.reason.as_str(), REQUIRED | APPROVED))
 }
 
@@ -34,12 +35,12 @@ pub fn approvers(Approval { group, allow_self, require_passkey, .. }: &Approval)
 }
 
 /// A request that waits for approval, or would.
-pub(super) fn waiting(all: &Explanation, rule: Option<&ExplainedRule>) -> Words {
+pub(super) fn waiting(all: &Explanation, rule: Option<&DecidingRule>) -> Words {
     // Those who may not read the rule aren't told its Group, and a rule that has changed since may name another.
     let is_current = all.decision_id.is_empty() || all.is_unchanged;
     let shown = all.rules.iter().filter(|one| is_current && one.is_deciding && !one.approval.is_empty());
     let (named, others): (Vec<_>, Vec<_>) =
-        shown.partition(|one| rule.is_some_and(|rule| (&rule.policy, &rule.name) == (&one.policy, &one.name)));
+        shown.partition(|one| rule.is_some_and(|it| (&it.rule.policy, &it.rule.name) == (&one.policy, &one.name)));
     let who = named.first().map_or("a person", |rule| &rule.approval);
     let more = match others.len() + named.len().saturating_sub(1) {
         0 => String::new(),
@@ -52,25 +53,25 @@ pub(super) fn waiting(all: &Explanation, rule: Option<&ExplainedRule>) -> Words 
             format!("See where it stands with `octeliumctl describe approval {id}`, and repeat it once it is approved.")
         }
     };
-    let verb = if rule.is_some_and(requirements::is_one) { "asks for" } else { "allows it only with" };
+    let verb = if rule.is_some_and(|rule| rule.is_requirement) { "asks for" } else { "allows it only with" };
     let summary = format!("{} {verb} the approval of {who}{more}.", the_rule(rule));
     (Verdict::NeedsApproval, Cause::Approval, summary, advice)
 }
 
 /// A request for which nobody would be asked.
-pub(super) fn impossible(rule: Option<&ExplainedRule>) -> Words {
+pub(super) fn impossible(rule: Option<&DecidingRule>) -> Words {
     let summary = format!("{} asks for approval, which this request can't get.", the_rule(rule));
     let cause = "Anonymous callers, gRPC calls, files, batches and the control API can't be approved, and a WORKLOAD User needs \
                   `approval.group`.";
     let remedy = match rule {
-        Some(rule) if requirements::is_one(rule) => requirements::remedy(rule),
+        Some(DecidingRule { rule, is_requirement: true, .. }) => requirements::remedy(rule),
         _ => "If it should pass, change that rule, or add an ALLOW rule with a lower `priority`.".to_owned(),
     };
     (Verdict::Denied, Cause::Approval, summary, format!("{cause} {remedy}"))
 }
 
 /// A request that has ended with a code of approvals; `None` for other codes.
-pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&ExplainedRule>) -> Option<Words> {
+pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&DecidingRule>) -> Option<Words> {
     let rule = asking(all, rule);
     let (verdict, outcome, advice) = match code {
         Code::ApprovalRequired => return Some(waiting(all, rule)),
@@ -96,10 +97,10 @@ pub(super) fn ending(all: &Explanation, code: Code, rule: Option<&ExplainedRule>
 }
 
 /// A sentence about a recorded request that has used an approval.
-pub(super) fn given(all: &Explanation, record: &Recorded, rule: Option<&ExplainedRule>) -> String {
+pub(super) fn given(all: &Explanation, record: &Recorded, rule: Option<&DecidingRule>) -> String {
     let names: Vec<_> = record.text("/approval/approvers").split_whitespace().collect();
     let by = if names.is_empty() { String::new() } else { format!(" by `{}`", names.join("` and `")) };
     let rule = asking(all, rule);
-    let outcome = if rule.is_some_and(requirements::is_one) { "is met" } else { "allows it" };
+    let outcome = if rule.is_some_and(|rule| rule.is_requirement) { "is met" } else { "allows it" };
     format!("{} {outcome}, as it was approved{by}.", the_rule(rule))
 }

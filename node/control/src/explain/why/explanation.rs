@@ -38,6 +38,7 @@ impl Case {
             None => self.add_sample(&decided, &mut all, &mut censor),
         };
         let is_asked = self.record.is_none() || words::is_of_rules(&all.reason);
+        let mut sources = Vec::new();
         if is_asked && self.is_ruled() {
             let has_matched = matches!(all.reason.as_str(), "POLICY_MATCH" | REQUIRED | APPROVED);
             let recorded = deciding.as_ref().map(|it| &it.rule).filter(|_| all.is_unchanged && has_matched);
@@ -48,16 +49,17 @@ impl Case {
                 all.notes.extend(ancestor.map(|_| note.to_owned()));
                 rules::explain(policies, ancestor.as_ref().unwrap_or(context), recorded, &mut censor)
             });
-            let Rules { shown, unknown, notes } = explain.unwrap_or_default();
+            let Rules { shown, sources: of_shown, unknown, notes } = explain.unwrap_or_default();
             all.unknown = unknown.into_iter().map(str::to_owned).collect();
             all.rules = shown;
+            sources = of_shown;
             all.notes.extend(notes);
         }
         // Rules alone don't tell what becomes of such a call.
         if all.reason == "PER_RESOURCE" {
             all.set_present(Verdict::Unknown);
         }
-        words::conclude(&mut all, deciding.as_ref(), self.record.as_ref());
+        words::conclude(&mut all, &sources, deciding.as_ref(), self.record.as_ref());
         call::quote_provider(&mut all);
         if rights.scope != Scope::All && self.record.as_ref().and_then(Recorded::refused_request).is_none() {
             let has_service = censor.shows("Service");
@@ -72,9 +74,9 @@ impl Case {
         {
             all.advice = format!("Note that {cause}.");
         }
-        all.notes.extend(self.notes_on_key(&all, &mut censor));
+        all.notes.extend(self.notes_on_key(&all, &sources, &mut censor));
         all.notes.extend(self.notes_on_marks(decided.verdict, &mut censor));
-        self.add_remedies(&mut all, rights);
+        self.add_remedies(&mut all, &sources, rights);
         self.advise_on_route(&mut all);
         all.withheld = censor.withheld;
         all
@@ -187,7 +189,7 @@ impl Case {
                     .to_owned(),
             );
         }
-        let rule = decided.rule.as_ref().map(|rule| DecidingRule::new(&rule.origin, &rule.name, rule.priority));
+        let rule = decided.rule.as_deref().map(DecidingRule::of);
         // A team would find the name in the record of the same request.
         let is_for_team = censor.rights.scope != Scope::All;
         rule.filter(|DecidingRule { rule, .. }| {

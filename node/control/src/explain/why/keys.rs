@@ -1,12 +1,12 @@
 //! What an explanation says of the caller's key.
 
 use octelium_api::{
-    allow,
     control::{
         Explanation,
         explanation::{Cause, Verdict},
     },
     manifest,
+    source::Source,
 };
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ use super::{Case, explanation::items, recorded::text, rights::Censor};
 
 impl Case {
     /// Sentences about what narrows the key.
-    pub(super) fn notes_on_key(&self, all: &Explanation, censor: &mut Censor<'_>) -> Vec<String> {
+    pub(super) fn notes_on_key(&self, all: &Explanation, sources: &[Source], censor: &mut Censor<'_>) -> Vec<String> {
         let session = self.session.as_ref().filter(|_| !all.key.is_empty());
         let scope = match (&self.record, session.and_then(|session| session.credential.scope.as_deref())) {
             (Some(record), _) => scope_in_words("was", record.at("/key/scope")),
@@ -27,7 +27,7 @@ impl Case {
         let mut notes = Vec::from_iter(scope);
         let is_denied_by_rules = all.verdict() == Verdict::Denied && all.cause() == Cause::Policy;
         let is_unadmitted = all.reason == "NO_POLICY_MATCH"
-            || all.rules.iter().any(|rule| rule.is_deciding && allow::is_field(&rule.name));
+            || all.rules.iter().zip(sources).any(|(rule, source)| rule.is_deciding && source.is_allow());
         if is_denied_by_rules && is_unadmitted && session.is_some_and(|session| session.credential.only_narrows) {
             notes.push(
                 "The key has no more than its User. Its scope, grants and ALLOW rules admit it nowhere.".to_owned(),

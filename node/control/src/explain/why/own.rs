@@ -23,7 +23,7 @@ pub(crate) fn explain(record: &Recorded) -> Explanation {
         ..Explanation::default()
     };
     record.add_facts(&mut all);
-    words::conclude(&mut all, None, Some(record));
+    words::conclude(&mut all, &[], None, Some(record));
     if all.verdict() == Verdict::Allowed && all.status >= 400 {
         all.summary = format!("It was allowed, and answered with the status {}.", all.status);
         all.set_verdict(if all.status >= 500 { Verdict::Failed } else { Verdict::Refused });

@@ -8,13 +8,14 @@ use octelium_actors::{
     symptom::{Kind as Noticed, Symptom},
 };
 use octelium_api::{
-    Kind, allow,
+    Kind,
     control::{
         Explanation, Remedy,
         explanation::{Cause, Verdict},
     },
     core::service::spec::Mode,
     name::API_SERVICE,
+    source::Source,
 };
 use octelium_http::Code;
 
@@ -22,7 +23,7 @@ use super::{Case, Recorded, Rights, explanation::named_config, recorded::text, w
 use crate::explain::advice::{self, Adviser, elsewhere};
 
 impl Case {
-    pub(super) fn add_remedies(&self, all: &mut Explanation, rights: &Rights) {
+    pub(super) fn add_remedies(&self, all: &mut Explanation, sources: &[Source], rights: &Rights) {
         let is_adjustable = |route: &&Route| route.reference.name == all.service && !route.is_transparent;
         let Some(route) = self.route.as_deref().filter(is_adjustable) else { return };
         let may_read = rights.allows("GetService") || rights.may_get(&self.state, Kind::Service, &all.service);
@@ -37,7 +38,7 @@ impl Case {
         let Some(adviser) = Adviser::new(&stored.object, route, config, now) else { return };
 
         let remedies = match &self.record {
-            _ if all.cause() == Cause::Policy => Vec::from_iter(self.admit(all, route, &adviser)),
+            _ if all.cause() == Cause::Policy => Vec::from_iter(self.admit(all, sources, route, &adviser)),
             Some(record) => Failure { record, route, config, adviser }.remedies(all),
             None => return,
         };
@@ -48,16 +49,18 @@ impl Case {
     }
 
     /// Adds the caller to the `allow` that leaves it out now.
-    fn admit(&self, all: &Explanation, route: &Route, adviser: &Adviser<'_>) -> Option<Remedy> {
+    fn admit(&self, all: &Explanation, sources: &[Source], route: &Route, adviser: &Adviser<'_>) -> Option<Remedy> {
         // Another team's User needs a share first.
         let is_within_team =
             self.session.as_ref()?.user.team().is_none() || octelium_api::name::suffix(&all.user) == route.team();
         if all.verdict() != Verdict::Denied || all.present() != Verdict::Denied || !is_within_team {
             return None;
         }
-        let deciding = all.rules.iter().find(|rule| rule.is_deciding);
-        let rule = deciding.or_else(|| all.rules.iter().find(|rule| words::is_unmatched_allow(rule)))?;
-        let field = Some(&rule.name).filter(|name| allow::is_field(name) && rule.error.is_empty())?;
+        let rule = match all.rules.iter().zip(sources).find(|(rule, _)| rule.is_deciding) {
+            Some((rule, source)) => source.is_allow().then_some(rule)?,
+            None => words::unmatched_allow(all, sources)?,
+        };
+        let field = rule.error.is_empty().then_some(&rule.name)?;
 
         let text = format!("If it should pass, add the User or one of its Groups to `{field}`:");
         adviser.set(text, &[format!("{field}.users+={}", all.user)])

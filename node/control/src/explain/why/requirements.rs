@@ -1,16 +1,14 @@
 //! Explains requirements. They are compiled as rules, but admit nobody, have no priority, and apply if their `when` fails.
 
-use octelium_api::{control::ExplainedRule, require, why::REQUIRE};
+use octelium_api::{control::ExplainedRule, why::REQUIRE};
 use octelium_policy::{EvalError, Part, Step};
-
-use super::words::the_rule;
 
 /// How the condition of `marked` begins.
 const MARKED: &str = "ctx.session.status.marks.hasAll(";
 
-/// Whether it is an entry of a `require`.
-pub(super) fn is_one(rule: &ExplainedRule) -> bool {
-    require::is_rule_name(&rule.name)
+/// "The requirement `x` of Policy `y`".
+pub(super) fn title(ExplainedRule { name, policy, .. }: &ExplainedRule) -> String {
+    format!("The requirement `{name}` of {policy}")
 }
 
 /// Shows the rule of this step as a requirement, if it is one. Returns a note if it applies only because its `when` has failed.
@@ -18,9 +16,7 @@ pub(super) fn reword(step: &Step<'_>, parts: &[Part], rule: &mut ExplainedRule) 
     step.rule.filter(|id| id.is_requirement)?;
     REQUIRE.clone_into(&mut rule.effect);
     rule.priority = 0;
-    if !is_one(rule) {
-        return None;
-    }
+    step.written_requirement()?;
 
     // A withheld value must not be told by the note either.
     let has_failed = parts.iter().zip(&rule.parts).any(|(part, shown)| {
@@ -40,7 +36,7 @@ pub(super) fn reword(step: &Step<'_>, parts: &[Part], rule: &mut ExplainedRule) 
     rule.parts.retain(|part| part.text != "matchAny");
 
     applies_by_failure.then(|| {
-        let subject = the_rule(Some(rule));
+        let subject = title(rule);
         format!("{subject} applies because its `when` can't be evaluated. Send the value that it reads, or correct it.")
     })
 }

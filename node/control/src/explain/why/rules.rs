@@ -5,14 +5,17 @@ use std::{fmt::Write, sync::Arc};
 use octelium_actors::teams::ShareRule;
 use octelium_api::{
     control::{ExplainedPart, ExplainedRule, explained_rule::Outcome},
-    require, scope,
+    require,
+    source::Source,
     text::{prefix, shorten},
 };
 use octelium_policy::{
-    Context, Effect, EvalError, OpenApiField, Origin, Part, Policy, Reads, Step, Trace, Value, trace, trace_approvals,
+    Context, Effect, EvalError, OpenApiField, Origin, Part, Policy, Reads, RuleId, Step, Trace, Value, trace,
+    trace_approvals,
 };
 
-use super::{approvers, recorded::text, requirements, rights::Censor, short_forms, tool::add_new};
+use super::{Case, approvers, recorded::text, requirements, rights::Censor, tool::add_new};
+use crate::explain::short_forms;
 
 pub(super) const RULES_MAX: usize = 50;
 /// The most parts of one rule, and of all but the one that decides.
@@ -26,6 +29,8 @@ const SUSPECT: [&str; 7] = ["auth", "cookie", "key", "token", "secret", "passwor
 #[derive(Default)]
 pub(super) struct Rules {
     pub shown: Vec<ExplainedRule>,
+    /// What each of them stands for, in the same order.
+    pub sources: Vec<Source>,
     pub unknown: Vec<&'static str>,
     pub notes: Vec<String>,
 }
@@ -33,13 +38,21 @@ pub(super) struct Rules {
 /// The rule that decides a request.
 pub(super) struct DecidingRule {
     pub rule: ExplainedRule,
+    pub source: Source,
+    /// Whether it is an entry of a `require`, which a written policy can have too.
+    pub is_requirement: bool,
     /// Set if it is derived from a team's shares, and so is in no manifest.
     pub share: Option<ShareRule>,
 }
 
 impl DecidingRule {
-    pub fn new(origin: &Origin, name: &str, priority: i32) -> Self {
-        Self { rule: named(origin, name, priority), share: ShareRule::of(origin, name) }
+    pub fn of(rule: &RuleId) -> Self {
+        Self::new(&rule.origin, &rule.name, rule.priority, rule.requirement.is_some())
+    }
+
+    fn new(origin: &Origin, name: &str, priority: i32, is_requirement: bool) -> Self {
+        let rule = named(origin, name, priority);
+        Self { rule, source: origin.source().clone(), is_requirement, share: ShareRule::of(origin, name) }
     }
 }
 
@@ -76,22 +89,39 @@ pub(super) fn explain(
     }));
     steps.retain(|step| owner(step.policy.origin()).is_none_or(|(kind, name)| censor.shows_named(kind, name)));
     // These only keep a route's requirements from other paths.
-    steps.retain(|step| step.rule.is_some() || !require::is_field(step.policy.origin().inline_name()));
+    steps.retain(|step| step.rule.is_some() || !matches!(step.policy.origin().source(), Source::Requirement(_)));
     let (mut parts_left, count) = (PARTS_MAX[1], steps.len());
     let fitting = steps.iter().enumerate().filter(|(at, step)| *at < RULES_MAX - 1 || step.is_deciding);
     for (_, step) in fitting.take(RULES_MAX) {
         let mut parts =
             step.parts(&context, if step.is_deciding { PARTS_MAX[0] } else { PARTS_MAX[0].min(parts_left) });
         parts_left = parts_left.saturating_sub(parts.len());
-        short_forms::reword(censor.case, step, &mut parts);
+        reword(censor.case, step, &mut parts);
 
         let mut shown = ExplainedRule { parts: parts.iter().map(|one| part(one, censor)).collect(), ..rule(step) };
         rules.notes.extend(requirements::reword(step, &parts, &mut shown));
         rules.shown.push(shown);
+        rules.sources.push(step.policy.origin().source().clone());
     }
     let left_out = count - rules.shown.len();
     rules.notes.extend((left_out > 0).then(|| format!("{left_out} more rules were evaluated.")));
     rules
+}
+
+/// Replaces the terms of the rule of an `allow` or a grant with one sentence, and keeps the values that they read.
+fn reword(case: &Case, step: &Step<'_>, parts: &mut Vec<Part>) {
+    let text = match step.policy.origin().source() {
+        Source::Grants => case.session.as_ref().map(|it| short_forms::grant_condition(&it.credential.grants)),
+        source => short_forms::allow_condition(source, step.effect == "DENY"),
+    };
+    let Some((text, reads)) = text.zip(parts.first().map(|whole| whole.reads)) else { return };
+
+    let sentence = Part { depth: 0, text, value: step.result.map(Value::Bool), is_input: false, reads };
+    for input in std::mem::replace(parts, vec![sentence]) {
+        if input.is_input && parts.iter().all(|known| known.text != input.text) {
+            parts.push(Part { depth: 1, ..input });
+        }
+    }
 }
 
 /// The rules that are asked, followed by those that ask for approval. These decide in place of a rule that allows.
@@ -143,7 +173,7 @@ pub(super) fn owner(origin: &Origin) -> Option<(&str, &str)> {
 /// A rule without its outcome and its parts.
 fn named(origin: &Origin, name: &str, priority: i32) -> ExplainedRule {
     let (kind, resource) = owner(origin).unwrap_or_default();
-    let name = if origin.inline_name() == scope::GRANTS { scope::GRANTS } else { name };
+    let name = short_forms::rule_name(origin, name);
     let (kind, resource, name) = (kind.to_owned(), resource.to_owned(), name.to_owned());
     ExplainedRule {
         kind,
@@ -165,12 +195,15 @@ pub(super) fn of_reason(reason: &serde_json::Value) -> Option<DecidingRule> {
     let origin = match (rule.get("policy"), rule.get("inlinePolicy")) {
         (Some(policy), _) => Origin::Named(reference(&policy["policyRef"])),
         (_, Some(inline)) => {
-            Origin::Inline { owner: reference(&inline["resourceRef"]), name: text(&inline["name"]).to_owned() }
+            let owner = reference(&inline["resourceRef"]);
+            let name = text(&inline["name"]).to_owned();
+            Origin::Inline { source: Source::of_recorded(&owner.kind, &name), owner, name }
         }
         _ => Origin::BuiltIn(text(&rule["builtIn"]).to_owned()),
     };
     let priority = rule["priority"].as_i64().unwrap_or_default() as i32;
-    let mut deciding = DecidingRule::new(&origin, text(&rule["ruleName"]), priority);
+    let name = text(&rule["ruleName"]);
+    let mut deciding = DecidingRule::new(&origin, name, priority, require::is_rule_name(name));
     deciding.rule.error = text(&rule["error"]).to_owned();
     Some(deciding)
 }

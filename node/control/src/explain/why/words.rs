@@ -6,7 +6,7 @@ use octelium_api::control::{
     explained_rule::Outcome,
     explanation::{Cause, Verdict},
 };
-use octelium_api::{allow, scope};
+use octelium_api::source::Source;
 use octelium_http::Code;
 
 use super::{
@@ -113,17 +113,21 @@ pub(super) fn is_of_rules(reason: &str) -> bool {
 /// A verdict, its cause, the summary and the advice.
 pub(super) type Words = (Verdict, Cause, String, String);
 
-/// Sets the verdict, its cause, the summary and the advice. So far, the verdict is that of gates and rules.
-pub(super) fn conclude(all: &mut Explanation, deciding: Option<&DecidingRule>, record: Option<&Recorded>) {
-    let rule = deciding.map(|it| &it.rule);
-    let share = deciding.and_then(|it| it.share);
+/// Sets the verdict, its cause, the summary and the advice. So far, the verdict is that of gates and rules. `sources` are those of
+/// the explanation's rules.
+pub(super) fn conclude(
+    all: &mut Explanation,
+    sources: &[Source],
+    rule: Option<&DecidingRule>,
+    record: Option<&Recorded>,
+) {
     let code = Code::ALL.iter().copied().find(|code| code.text() == all.code);
     let is_decided = !all.reason.is_empty() && all.verdict() == Verdict::Denied;
     let (verdict, cause, mut summary, advice) = match code {
         Some(code) if let Some(request) = record.and_then(Recorded::refused_request) => of_tool(all, code, request),
         Some(code) if let Some(words) = approval::ending(all, code, rule) => words,
         _ if all.reason == REQUIRED && (is_decided || code == Some(Code::Denied)) => approval::impossible(rule),
-        _ if is_decided => denial(all, rule, share),
+        _ if is_decided => denial(all, sources, rule),
         Some(code) => ending(all, code, record),
         None if all.verdict() == Verdict::NeedsApproval => approval::waiting(all, rule),
         None if all.verdict() == Verdict::Unknown => {
@@ -133,7 +137,7 @@ pub(super) fn conclude(all: &mut Explanation, deciding: Option<&DecidingRule>, r
         None if all.reason.is_empty() => {
             (Verdict::Unknown, Cause::None, "The request ended before it was decided.".to_owned(), String::new())
         }
-        None => passing(all, rule, share),
+        None => passing(all, rule),
     };
     match record.filter(|record| record.is_approved()).map(|record| approval::given(all, record, rule)) {
         Some(given) if verdict == Verdict::Allowed => summary = given,
@@ -147,7 +151,7 @@ pub(super) fn conclude(all: &mut Explanation, deciding: Option<&DecidingRule>, r
 /// Replaces advice that only others could follow. `foreign_rule`: the rule that decides, unless it is the team's.
 pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&DecidingRule>, has_service: bool) {
     all.advice = match (all.cause(), foreign_rule) {
-        (Cause::Policy, Some(DecidingRule { rule, share: None })) if all.verdict() == Verdict::Denied => {
+        (Cause::Policy, Some(DecidingRule { rule, share: None, .. })) if all.verdict() == Verdict::Denied => {
             format!("If it should pass, ask whoever manages {}.", rule.policy)
         }
         _ if has_service => return,
@@ -160,19 +164,17 @@ pub(super) fn advise_team(all: &mut Explanation, foreign_rule: Option<&DecidingR
 }
 
 /// "The rule `x` of Policy `y`", or as much of that as may be told.
-pub(super) fn the_rule(rule: Option<&ExplainedRule>) -> String {
-    match rule {
-        Some(rule) if requirements::is_one(rule) => format!("The requirement `{}` of {}", rule.name, rule.policy),
-        Some(rule) if allow::is_field(&rule.name) || rule.name == scope::GRANTS => {
-            format!("`{}` of {}", rule.name, rule.policy)
-        }
-        Some(rule) if !rule.name.is_empty() => format!("The rule `{}` of {}", rule.name, rule.policy),
-        Some(rule) => format!("A rule of {}", rule.policy),
-        None => "A rule".to_owned(),
+pub(super) fn the_rule(deciding: Option<&DecidingRule>) -> String {
+    let Some(DecidingRule { rule, source, is_requirement, .. }) = deciding else { return "A rule".to_owned() };
+    match source {
+        _ if *is_requirement => requirements::title(rule),
+        Source::Allow { .. } | Source::Grants => format!("`{}` of {}", rule.name, rule.policy),
+        _ if rule.name.is_empty() => format!("A rule of {}", rule.policy),
+        _ => format!("The rule `{}` of {}", rule.name, rule.policy),
     }
 }
 
-fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRule>) -> Words {
+fn denial(all: &Explanation, sources: &[Source], deciding: Option<&DecidingRule>) -> Words {
     if let Some((name, summary, advice)) = GATES.iter().find(|(name, ..)| *name == all.reason) {
         let mut advice = (*advice).to_owned();
         if name.starts_with("KEY_") && all.service == octelium_api::name::API_SERVICE {
@@ -188,19 +190,21 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRu
         let cause = if is_of_scope { Cause::Scope } else { Cause::Gate };
         return (Verdict::Denied, cause, (*summary).to_owned(), advice);
     }
-    let deciding = rule.filter(|rule| !rule.error.is_empty()).or(all
+    let rule = deciding.map(|it| &it.rule);
+    let failing = rule.filter(|rule| !rule.error.is_empty()).or(all
         .rules
         .iter()
         .find(|rule| rule.is_deciding)
         .filter(|_| all.decision_id.is_empty()));
-    let error = deciding.map_or("", |rule| &rule.error);
-    let subject = the_rule(rule);
+    let error = failing.map_or("", |rule| &rule.error);
+    let subject = the_rule(deciding);
+    let source = deciding.map_or(&Source::Written, |it| &it.source);
     let (summary, advice) = match (all.reason.as_str(), rule) {
         ("PER_RESOURCE", _) => (
             "The call was let in, and then refused for a resource that it names.".to_owned(),
             format!("See which rule or role is missing: `octeliumctl auth can-i VERB KIND NAME --as {}`.", all.user),
         ),
-        ("POLICY_MATCH", Some(rule)) if let Some(share) = share => {
+        ("POLICY_MATCH", Some(rule)) if let Some(share) = deciding.and_then(|it| it.share) => {
             let team = &rule.resource;
             let what = match share {
                 ShareRule::Shared | ShareRule::OtherService => "Service",
@@ -213,17 +217,15 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRu
                 format!("An administrator can add it to `spec.team.sharedServices` of Namespace `{team}`."),
             )
         }
-        ("POLICY_MATCH", Some(rule)) if requirements::is_one(rule) && error.is_empty() => (
+        ("POLICY_MATCH", Some(rule)) if deciding.is_some_and(|it| it.is_requirement) && error.is_empty() => (
             format!("{subject} lets callers only read, and this request may change something."),
             requirements::remedy(rule),
         ),
-        ("POLICY_MATCH", Some(rule)) if rule.name == allow::OF_SERVICE && error.is_empty() => {
+        ("POLICY_MATCH", Some(rule)) if source.is_service_allow() && error.is_empty() => {
             not_listed(rule, "and no Policy can admit others")
         }
-        ("POLICY_MATCH", Some(rule)) if allow::is_field(&rule.name) && error.is_empty() => {
-            not_listed(rule, "and so denies it")
-        }
-        ("NO_POLICY_MATCH", None) if let Some(rule) = all.rules.iter().find(|rule| is_unmatched_allow(rule)) => {
+        ("POLICY_MATCH", Some(rule)) if source.is_allow() && error.is_empty() => not_listed(rule, "and so denies it"),
+        ("NO_POLICY_MATCH", None) if let Some(rule) = unmatched_allow(all, sources) => {
             not_listed(rule, "and no other rule allows it")
         }
         ("POLICY_BUDGET", _) => (
@@ -257,8 +259,12 @@ fn denial(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRu
     (Verdict::Denied, Cause::Policy, summary, advice)
 }
 
-pub(super) fn is_unmatched_allow(rule: &ExplainedRule) -> bool {
-    rule.name == allow::OF_SERVICE && rule.outcome() == Outcome::NotMatched
+/// The rule of the Service's own `allow`, if it was asked and hasn't matched.
+pub(super) fn unmatched_allow<'e>(all: &'e Explanation, sources: &[Source]) -> Option<&'e ExplainedRule> {
+    let mut rules = all.rules.iter().zip(sources);
+    rules
+        .find(|(rule, source)| source.is_service_allow() && rule.outcome() == Outcome::NotMatched)
+        .map(|(rule, _)| rule)
 }
 
 /// The summary and the advice for a caller whom an `allow` leaves out.
@@ -272,7 +278,7 @@ fn not_listed(ExplainedRule { name, policy, resource, .. }: &ExplainedRule, cons
 }
 
 /// An allowed request for which the gateway has no error of its own.
-fn passing(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareRule>) -> Words {
+fn passing(all: &Explanation, rule: Option<&DecidingRule>) -> Words {
     let Explanation { plugin, status, service, .. } = all;
     let verdict = if *status >= 500 { Verdict::Failed } else { Verdict::Refused };
     if !plugin.is_empty() {
@@ -289,7 +295,7 @@ fn passing(all: &Explanation, rule: Option<&ExplainedRule>, share: Option<ShareR
         return (verdict, Cause::Upstream, summary, "Look for the request in the upstream's own log.".to_owned());
     }
     let summary = match all.reason.as_str() {
-        "POLICY_MATCH" if let Some(rule) = rule.filter(|_| share.is_some()) => {
+        "POLICY_MATCH" if let Some(DecidingRule { rule, share: Some(_), .. }) = rule => {
             format!("The Service is shared with team `{}`, to which the caller belongs.", rule.resource)
         }
         "POLICY_MATCH" => format!("{} allows it.", the_rule(rule)),

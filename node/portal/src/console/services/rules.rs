@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use octelium_api::{
-    allow,
     core::{
         Condition, InlinePolicy, Requirement, condition,
         policy::{self, spec::rule::Effect},
@@ -12,8 +11,9 @@ use octelium_api::{
     long_form,
     meta::GetOptions,
     name, require,
+    source::{Generated, Source},
 };
-use octelium_control::why::{allow_in_words, approvers};
+use octelium_control::{short_forms, why::approvers};
 
 use crate::console::{
     Console, api,
@@ -57,22 +57,21 @@ impl Rules {
         let home = name::split_service(service).1;
         let namespace = console.read(api::GET_NAMESPACE, get(home)).await.and_then(|it| it.spec).unwrap_or_default();
         let (outer, team) = (namespace.authorization.unwrap_or_default(), namespace.team.map(|_| home));
-        let own = long_form::expanded(spec).authorization.clone().unwrap_or_default();
+        let own = spec.authorization.clone().unwrap_or_default();
         let is_bounded = spec.allow.is_some() && console.logins.edition().allow_bounds_policies();
         let mut rules = Self { is_bounded, ..Self::default() };
         for field in require::fields(spec) {
             rules.add_requirements(&format!("{}.require", field.owner), field.under, field.requirements);
         }
         rules.add_inline("Inline", &own.inline_policies);
-        for rule in rules.rows.iter_mut().filter(|rule| allow::is_field(&rule.name)) {
-            let words = allow_in_words(spec, &rule.name, rule.is_deny);
-            rule.condition = text::cut(words.as_ref().unwrap_or(&rule.condition), CONDITION_BYTES_MAX);
+        for Generated { policy, source } in long_form::policies(spec).iter().filter(|it| it.source.is_allow()) {
+            rules.add("Inline", policy.spec.as_ref(), source);
         }
         rules.add_inline("Inline in the Namespace", &outer.inline_policies);
         for (index, name) in with_parents(&[own.policies, outer.policies].concat(), team).into_iter().enumerate() {
             let policy = if index < POLICIES_MAX { console.read(api::GET_POLICY, get(&name)).await } else { None };
             match policy {
-                Some(policy) => rules.add(&format!("Policy {name}"), policy.spec.as_ref()),
+                Some(policy) => rules.add(&format!("Policy {name}"), policy.spec.as_ref(), &Source::Written),
                 None => rules.unread.push(name),
             }
         }
@@ -87,8 +86,8 @@ impl Rules {
     }
 
     fn add_inline(&mut self, source: &str, policies: &[InlinePolicy]) {
-        for policy in policies.iter().filter(|policy| !require::is_field(&policy.name)) {
-            self.add(source, policy.spec.as_ref());
+        for policy in policies {
+            self.add(source, policy.spec.as_ref(), &Source::Written);
         }
     }
 
@@ -99,10 +98,14 @@ impl Rules {
         self.requirements.extend(shown);
     }
 
-    fn add(&mut self, source: &str, spec: Option<&policy::Spec>) {
+    fn add(&mut self, source: &str, spec: Option<&policy::Spec>, stands_for: &Source) {
         let Some(spec) = spec.filter(|spec| !spec.is_disabled) else { return };
         let limited = if spec.enforcement_rules.is_empty() { "" } else { ", where it is enforced" };
         self.add_requirements(&format!("{source}{limited}"), None, &spec.require);
+        let condition = |rule: &policy::spec::Rule| {
+            let in_words = short_forms::allow_condition(stands_for, rule.effect() == Effect::Deny);
+            in_words.or_else(|| rule.condition.as_ref().map(outline)).unwrap_or_default()
+        };
         self.rows.extend(spec.rules.iter().map(|rule| Rule {
             is_deny: rule.effect() == Effect::Deny,
             is_shadow: rule.is_shadow,
@@ -111,7 +114,7 @@ impl Rules {
             source: format!("{source}{limited}"),
             priority: rule.priority,
             approval: rule.approval.as_ref().map(|approval| text::prose(&approvers(approval))),
-            condition: text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), CONDITION_BYTES_MAX),
+            condition: text::cut(&condition(rule), CONDITION_BYTES_MAX),
         }));
     }
 }
@@ -125,27 +128,8 @@ fn with_parents(names: &[String], team: Option<&str>) -> Vec<String> {
 }
 
 /// A requirement as a sentence, with names in backticks. `under` is the path of its route.
-pub fn requirement(
-    Requirement { when, marked, mark, approval, read_only, writes }: &Requirement,
-    under: Option<&str>,
-) -> String {
-    let effects = [
-        read_only.then(|| "may only read".to_owned()),
-        approval.as_ref().map(|approval| format!("need the approval of {}", approvers(approval))),
-        (!mark.is_empty()).then(|| format!("give their caller the mark `{mark}`")),
-    ];
-    let conditions = [
-        writes.then(|| "they may change something".to_owned()),
-        (!marked.is_empty()).then(|| format!("the caller is marked `{}`", marked.join("` and `"))),
-        (!when.is_empty()).then(|| format!("`{}`", text::cut(when.trim(), WHEN_BYTES_MAX))),
-    ];
-    let joined = |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(" and ");
-
-    let requests = under.map_or_else(|| "Requests".to_owned(), |path| format!("Requests under `{path}`"));
-    match joined(&conditions).as_str() {
-        "" => format!("{requests} {}.", joined(&effects)),
-        conditions => format!("{requests} {} if {conditions}.", joined(&effects)),
-    }
+pub fn requirement(written: &Requirement, under: Option<&str>) -> String {
+    short_forms::requirement(written, under, &text::cut(written.when.trim(), WHEN_BYTES_MAX))
 }
 
 pub fn outline(condition: &Condition) -> String {

@@ -354,7 +354,7 @@ fn details(
         out.object(key, |out| {
             match origin {
                 Origin::Named(reference) => out.object("policy", |out| out.reference("policyRef", Some(reference))),
-                Origin::Inline { owner, name } => out.object("inlinePolicy", |out| {
+                Origin::Inline { owner, name, .. } => out.object("inlinePolicy", |out| {
                     out.reference("resourceRef", Some(owner));
                     out.text("name", name);
                 }),

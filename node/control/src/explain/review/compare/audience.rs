@@ -121,7 +121,7 @@ impl<'c> Edit<'c> {
 
     fn concerns_everybody(&self) -> bool {
         self.routes.iter().any(|route| {
-            let mut written = route.policies.iter().filter(|policy| !allow::is_field(policy.origin().inline_name()));
+            let mut written = route.policies.iter().filter(|policy| !policy.origin().source().is_allow());
             // Roles count at the control API, and tools open other Services.
             let reaches_further = route.reference.name == API_SERVICE || behind_tools(route).next().is_some();
             let mut allows = service_spec(&route.service.stored().object).into_iter().flat_map(allow::fields);
