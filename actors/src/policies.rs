@@ -65,6 +65,8 @@ pub struct PolicyCache {
     versions: Mutex<Versions>,
     /// Thousands of keys have the same few policies, and a copy is much cheaper than compiling.
     templates: Mutex<BoundedMap<Text, Arc<Policy>, TEMPLATES_MAX>>,
+    /// Another cache, which this one reads and never changes.
+    base: Option<Arc<Self>>,
 }
 
 /// All policies that somebody uses. The views can be at different states, so one policy can have several versions.
@@ -145,6 +147,12 @@ fn author_of<'n>(state: &State, name: &'n str) -> Option<&'n str> {
 }
 
 impl PolicyCache {
+    /// A cache for a state that is only planned or explained. It shares the versions that `base` has in use, so that a Policy still
+    /// counts once if a Service from a view and a caller from this cache both name it.
+    pub fn over(base: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self { base: Some(base.clone()), ..Self::default() })
+    }
+
     /// Collects what `names` and `inline` contribute, parents included. A Policy that is missing or does not compile
     /// contributes a denial: it could have denied, so leaving it out would widen access. `team` is the owner's.
     pub fn collect(
@@ -247,7 +255,8 @@ impl PolicyCache {
     }
 
     fn versioned(&self, key: Key, compile: impl FnOnce() -> Arc<Policy>) -> Arc<Policy> {
-        let known = self.versions.lock().get(&key);
+        let mut caches = std::iter::successors(Some(self), |cache| cache.base.as_deref());
+        let known = caches.find_map(|cache| cache.versions.lock().get(&key));
         known.unwrap_or_else(|| {
             let policy = compile();
             self.versions.lock().insert(key, policy)

@@ -136,6 +136,14 @@ impl Routes {
         self.hosts.values().chain(self.routed.values())
     }
 
+    /// The Services of [`Self::hosts`], each once.
+    pub fn hosted(&self) -> impl Iterator<Item = &Arc<Route>> {
+        self.hosts.entries().filter_map(|(host, route)| {
+            let domain = host.strip_prefix(route.reference.name.as_str())?.strip_prefix(".local.")?;
+            (*domain == *self.domain).then_some(route)
+        })
+    }
+
     /// The Service of this name, as `NAME.NAMESPACE`, unless it is one of [`Self::routed`].
     pub fn service(&self, name: &str) -> Option<&Arc<Route>> {
         self.route(&[name, ".local.", &self.domain].concat())

@@ -63,7 +63,11 @@ impl Hosts {
 
     /// The Services, one for each of their hosts.
     pub fn values(&self) -> impl Iterator<Item = &Arc<Route>> {
-        self.shards.iter().flat_map(|shard| shard.iter()).map(|(_, route)| route)
+        self.entries().map(|(_, route)| route)
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &(Arc<str>, Arc<Route>)> {
+        self.shards.iter().flat_map(|shard| shard.iter())
     }
 
     /// Whether both are the same map in memory, which costs nothing to find out.

@@ -69,18 +69,6 @@ impl Table {
         state: &State,
         sealing: Option<Arc<SealingKey>>,
     ) -> Self {
-        let mut table = Self::build_without_budgets(domain, policy_cache, state, sealing);
-        table.view.budgets.follow(&State::default(), state);
-        table
-    }
-
-    /// The same for decisions of access alone, at a cost that doesn't grow with the keys.
-    pub fn build_without_budgets(
-        domain: &str,
-        policy_cache: Arc<PolicyCache>,
-        state: &State,
-        sealing: Option<Arc<SealingKey>>,
-    ) -> Self {
         let mut table = Self::new(domain, policy_cache, sealing);
         table.add_all(state, &state.list(Kind::Service).collect::<Vec<_>>());
         for secret in state.list(Kind::Secret) {
@@ -92,11 +80,29 @@ impl Table {
             .extend(state.keys_with(user_token::PREFIX).map(|(name, sealed)| (Arc::<str>::from(name), sealed.clone())));
         let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
         table.view.teams = teams.map(|team| team.name.to_owned()).collect();
+        table.view.budgets.follow(&State::default(), state);
         table.set_team_hostnames(state);
         table.set_keys(state);
         table.view.offers_login = login::is_offered(state);
         table.view.index = state.index();
         table
+    }
+
+    /// A table that goes on from a published view, for a state that is only planned. It can remove or replace only the routes that
+    /// are `replaceable`. Its view serves to decide, and lacks what sending needs, such as the prices of lent Secrets.
+    pub fn continuing<'r>(
+        view: &Routes,
+        replaceable: impl Iterator<Item = &'r Arc<Route>>,
+        policy_cache: Arc<PolicyCache>,
+        sealing: Arc<SealingKey>,
+    ) -> Self {
+        let entry = |route: &Arc<Route>| {
+            let has_hosts = view.service(&route.reference.name).is_some();
+            let hosts = if has_hosts { hosts(route, &view.domain) } else { Vec::new() };
+            (route.uid.to_string(), (route.clone(), hosts))
+        };
+        let routes = replaceable.map(entry).collect();
+        Self { routes, view: view.clone(), ..Self::new(&view.domain, policy_cache, Some(sealing)) }
     }
 
     /// What is to be published.
@@ -227,7 +233,8 @@ impl Table {
         }
     }
 
-    fn remove(&mut self, uid: &str) {
+    /// Takes the Service with this uid away, if it has that.
+    pub fn remove(&mut self, uid: &str) {
         let Some((route, hosts)) = self.routes.remove(uid) else { return };
         self.signing.remove(uid);
         self.exchanging.remove(uid);

@@ -1,6 +1,7 @@
 //! What was or would be decided, and why. Nothing here changes the state.
 
 mod advice;
+mod compiled;
 pub(crate) mod impact;
 pub(crate) mod models;
 mod own_calls;

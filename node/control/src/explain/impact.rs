@@ -79,12 +79,12 @@ pub(crate) async fn replay(
             (TEAM_WITHIN, Some(trial::turn(&inner.team_trials, TEAM_TURN_WITHIN).await?))
         }
     };
-    let (domain, reader) = (inner.store.domain.clone(), why::reader(inner)?);
+    let reader = why::reader(inner)?;
     let (sender, mut pages) = mpsc::channel::<Page>(1);
     let (own, searcher) = (scope.clone(), Reader::new(&actor, &scope));
-    let work = move |planned| {
+    let work = move |planned, present| {
         let _turn = team_turn;
-        let (mut tally, began) = (Tally::new(planned, &domain, reader, rights, &own), Instant::now());
+        let (mut tally, began) = (Tally::new(planned, &present, reader, rights, &own), Instant::now());
         while let Some(Page { records, is_of_api }) = pages.blocking_recv() {
             for recorded in records.iter().rev().filter_map(|line| Recorded::parse(line.as_bytes())) {
                 if began.elapsed() > within {

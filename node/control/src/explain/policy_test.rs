@@ -24,6 +24,7 @@ use crate::{
     Inner,
     change::{lockout::of_rule, plan::Actor, rejection::Rejection},
     explain::{
+        compiled::Compiled,
         short_forms, trial,
         why::{self, Decided, Rights, World},
     },
@@ -59,22 +60,22 @@ pub(crate) async fn test(
     if !changes.is_empty() {
         trial::require(&rights, &["Apply"], "testing a change")?;
     }
-    let (domain, reader) = (inner.store.domain.clone(), why::reader(inner)?);
-    let work = move |planned| run(&tests, planned, &domain, reader, &rights);
+    let reader = why::reader(inner)?;
+    let work = move |planned, present| run(&tests, planned, &present, reader, &rights);
     trial::finish(trial::start(inner, Actor { overrides_owner: take_over, ..actor }, changes, 1, work).await?).await
 }
 
 fn run(
     tests: &[PolicyTest],
     planned: Planned,
-    domain: &str,
+    earlier: &Compiled,
     reader: Arc<dyn Reader>,
     rights: &Rights,
 ) -> Result<TestPoliciesResponse, Rejection> {
     validate(tests)?;
     let Planned { after, now, mut warnings, .. } = planned;
     let (callers, state) = Callers::add(tests, &after, now)?;
-    let world = World::new(state, domain, reader);
+    let world = World::of(earlier.later(state), reader);
     let (began, mut explained, mut results) = (Instant::now(), 0, Vec::new());
     for expectation in tests.iter().flat_map(PolicyTest::expectations) {
         if began.elapsed() > WITHIN {

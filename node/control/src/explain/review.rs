@@ -6,10 +6,9 @@
 //! - `models` asks again for each model of a Service.
 //! - `words` writes rules and conditions, and `holder` what else is known of a User.
 //! - `uses` adds when each grant was last used.
-//! - `compare` does all that before and after a change, each with its `compiled` state. `report` does it for a change that is made.
+//! - `compare` does all that before and after a change, each with its [`Compiled`] state. `report` does it for a change that is made.
 
 pub mod compare;
-mod compiled;
 mod grants;
 mod holder;
 mod models;
@@ -35,7 +34,7 @@ use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Code;
 
-use self::{compiled::Compiled, grants::Review, selection::Selection, uses::Uses};
+use self::{grants::Review, selection::Selection, uses::Uses};
 use crate::{
     Inner,
     change::{
@@ -43,7 +42,7 @@ use crate::{
         plan::Actor,
         rejection::Rejection,
     },
-    explain::trial,
+    explain::{compiled::Compiled, trial},
     reports::last_uses,
     resources::user_names,
 };

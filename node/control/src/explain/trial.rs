@@ -14,7 +14,7 @@ use crate::{
         plan::Actor,
         rejection::Rejection,
     },
-    explain::why::Rights,
+    explain::{compiled::Compiled, why::Rights},
     resources::apply::planned::Planned,
 };
 
@@ -41,8 +41,8 @@ pub async fn turn(turns: &Arc<Semaphore>, within: Duration) -> Result<OwnedSemap
     turn.ok_or_else(|| Rejection::new(Code::ResourceExhausted, "other tests and replays are under way; try again"))
 }
 
-/// Plans `changes` on the newest state, and starts `work` on a blocking thread. A trial holds so many compiled `copies` of all
-/// Services, so a node runs one at a time.
+/// Plans `changes` on the newest state, and starts `work` on a blocking thread. It also gets the views, from which the
+/// planned states can [follow](Compiled::later). A trial may hold so many compiled `copies` of all Services, so a node runs one at a time.
 ///
 /// # Errors
 /// If the node is busy, or can't confirm that its state is the newest.
@@ -51,12 +51,15 @@ pub async fn start<T: Send + 'static>(
     actor: Actor,
     changes: Vec<Change>,
     copies: usize,
-    work: impl FnOnce(Planned) -> Result<T, Rejection> + Send + 'static,
+    work: impl FnOnce(Planned, Compiled) -> Result<T, Rejection> + Send + 'static,
 ) -> Result<Blocking<Result<T, Rejection>>, Rejection> {
     let turn = turn(&inner.trials, TURN_WITHIN).await?;
     let bytes = DRAFT_COPIES * estimate::drafts(&changes) + copies * estimate::services(&inner.store.state());
     let memory = Requester::of(actor.rights.as_deref()).reserve(bytes, "this check").await?;
-    inner.store.catch_up().await?;
+    // The views are no older than this state and no newer than the plan's, so following it makes up for all changes in between.
+    let earlier = inner.store.state();
+    inner.store.catch_up_views().await?;
+    let present = Compiled::present(&inner.store, earlier);
     // Nothing is changed, so nobody is locked out.
     let plan = inner.store.plan(&Actor { allows_lockout: true, ..actor });
     let (sealing, linter) = (inner.store.sealing.clone(), inner.hooks.linter.clone());
@@ -64,7 +67,7 @@ pub async fn start<T: Send + 'static>(
         // The turn ends with the work, also if the caller has left before.
         let _turn = turn;
         let _memory = memory;
-        work(Planned::of(plan, changes, &sealing, linter.as_deref())?)
+        work(Planned::of(plan, changes, &sealing, linter.as_deref())?, present)
     }))
 }
 

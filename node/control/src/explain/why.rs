@@ -21,9 +21,8 @@ mod rules;
 mod sample;
 mod tool;
 mod words;
-mod world;
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use octelium_actors::{
     rehearsal::{Question, Reader, Seen},
@@ -34,7 +33,7 @@ use octelium_api::{
     control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
     team::Role,
 };
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{State, spawn::spawn_blocking};
 use octelium_policy::OwnedRequest;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request};
@@ -45,11 +44,11 @@ pub use self::{
     case::{Case, Decided},
     recorded::Recorded,
     rights::Rights,
-    world::World,
 };
 use crate::{
     Inner,
     change::{plan::Actor, rejection::Rejection},
+    explain::compiled::Compiled,
     reports::{
         access_log,
         scope::{self, Scope},
@@ -64,6 +63,31 @@ const NOT_OWN: &str = "no record that you may read has this ID. Nodes keep recor
 
 /// A question for the worker that has brought the call, and what takes its answer.
 pub type WorkerQuestion = (Question, oneshot::Sender<Seen>);
+
+/// A compiled state, with what reads requests for it.
+pub struct World {
+    compiled: Compiled,
+    reader: Arc<dyn Reader>,
+}
+
+impl World {
+    /// For a state that no node serves.
+    pub fn new(state: Arc<State>, domain: &str, reader: Arc<dyn Reader>) -> Self {
+        Self::of(Compiled::new(state, domain, reader.sealing()), reader)
+    }
+
+    pub(super) fn of(compiled: Compiled, reader: Arc<dyn Reader>) -> Self {
+        Self { compiled, reader }
+    }
+}
+
+impl Deref for World {
+    type Target = Compiled;
+
+    fn deref(&self) -> &Compiled {
+        &self.compiled
+    }
+}
 
 pub(crate) fn reader(inner: &Inner) -> Result<Arc<dyn Reader>, Rejection> {
     inner.hooks.request_reader.clone().ok_or_else(|| Rejection::new(Code::Unavailable, "this node can't read requests"))
@@ -157,7 +181,7 @@ async fn explain(
     let stopped = || Rejection::new(Code::Unavailable, "the node stops");
     let turn = inner.explanations.clone().acquire_owned().await.map_err(|_| stopped())?;
     inner.store.catch_up_views().await?;
-    let world = World::present(&inner.store, reader);
+    let world = World::of(Compiled::present(&inner.store, inner.store.state()), reader);
     let explaining = spawn_blocking(move || {
         let _turn = turn;
         explain(&world)

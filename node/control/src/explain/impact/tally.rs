@@ -22,7 +22,10 @@ use octelium_http::Code;
 
 use crate::{
     change::lockout::{attached, of_rule},
-    explain::why::{Decided, Recorded, Rights, World, approvers, document_of},
+    explain::{
+        compiled::Compiled,
+        why::{Decided, Recorded, Rights, World, approvers, document_of},
+    },
     reports::scope::Scope,
     resources::apply::planned::Planned,
 };
@@ -54,9 +57,9 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn new(planned: Planned, domain: &str, reader: Arc<dyn Reader>, rights: Rights, scope: &Scope) -> Self {
-        let before = World::without_budgets(planned.before.clone(), domain, reader.clone());
-        let after = World::without_budgets(planned.after.clone(), domain, reader);
+    pub fn new(planned: Planned, earlier: &Compiled, reader: Arc<dyn Reader>, rights: Rights, scope: &Scope) -> Self {
+        let before = World::of(earlier.later(planned.before.clone()), reader.clone());
+        let after = World::of(before.later(planned.after.clone()), reader);
         let changes = |kind| planned.changed.iter().any(|(changed, _)| *changed == kind);
         let changes_callers = changes(Kind::Credential) || changes(Kind::IdentityProvider);
         let mut policies = planned.changed.iter().filter(|(kind, _)| *kind == Kind::Policy);

@@ -24,7 +24,7 @@ use crate::{
         rejection::Rejection,
     },
     cluster::bootstrap,
-    explain::why::Rights,
+    explain::{compiled::Compiled, why::Rights},
     resources::apply::planned::{Planned, written},
 };
 
@@ -70,7 +70,8 @@ impl Cluster {
         reader: Arc<dyn Reader>,
     ) -> Result<TestPoliciesResponse, Rejection> {
         let planned = Planned::of(self.plan, changes, &self.sealing, Some(linter))?;
-        super::run(tests, planned, &self.domain, reader, &Rights::ALL)
+        let built_ins = Compiled::new(planned.before.clone(), &self.domain, self.sealing);
+        super::run(tests, planned, &built_ins, reader, &Rights::ALL)
     }
 }
 

@@ -6,9 +6,9 @@ mod index;
 mod likeness;
 mod sides;
 mod tally;
-pub(super) mod touched;
+pub(crate) mod touched;
 
-use std::{rc::Rc, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use octelium_actors::reach::{self, Late};
 use octelium_api::{
@@ -44,9 +44,8 @@ pub async fn compare(
     // Each resource is decided as `Apply` would.
     let rights = Some(Arc::new(actor.rights().in_call_of(&inner.store, "Apply")));
     let turn = super::team_turn(inner, &selection).await?;
-    inner.store.catch_up_views().await?;
     let shared = inner.clone();
-    let work = move |Planned { before, after, .. }| {
+    let work = move |Planned { before, after, .. }, _| {
         let _turn = turn;
         Ok(between(&shared.store, &[before, after], &selection, super::deadline(&selection), LATE))
     };
@@ -77,8 +76,8 @@ fn add_all(
     deadline: Instant,
 ) -> Result<(), Late> {
     let present = Compiled::present(store, after.clone());
-    let touched = Rc::new(Touched::between([before, after], &present, deadline)?);
-    let both = [present.at(store, before, &touched, deadline)?, present.at(store, after, &touched, deadline)?];
+    let touched = Arc::new(Touched::between([before, after], &present, deadline)?);
+    let both = [present.side(before, &touched, deadline)?, present.side(after, &touched, deadline)?];
     let audience = audience::of(&both, &touched, &store.views.policies, deadline)?;
     if matches!(audience, Audience::Nobody) && touched.users.is_empty() && !touched.has_newcomers {
         return Ok(());

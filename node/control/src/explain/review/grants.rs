@@ -103,7 +103,7 @@ impl<'a> Review<'a> {
         deadline: Instant,
     ) -> Result<Self, Late> {
         let mut tools_at = HashMap::<_, Vec<_>>::new();
-        for route in compiled.routes.values() {
+        for route in compiled.services() {
             behind_tools(route).for_each(|service| tools_at.entry(service).or_default().push(route.clone()));
         }
 

@@ -109,14 +109,16 @@ impl Selection {
 
     /// The Services that serve requests, by name.
     pub fn routes(&self, compiled: &Compiled) -> Vec<Arc<Route>> {
-        let Compiled { state, routes, .. } = compiled;
-        let all = routes.values().filter(|route| self.model.is_none() || route.llm.is_some());
+        let state = &compiled.state;
+        let all = compiled.services().filter(|route| self.model.is_none() || route.llm.is_some());
         let all = all.filter(|route| self.service.as_ref().is_none_or(|only| *only == route.reference.name));
         let is_wanted = |route: &&Arc<Route>| {
             let is_suspended = route.team().and_then(|team| state.team(team)).is_some_and(|team| team.is_locked);
             route.check_served().is_ok() && !is_suspended && self.has_service(state, &route.reference.name)
         };
-        all.filter(is_wanted).cloned().collect()
+        let mut wanted: Vec<_> = all.filter(is_wanted).cloned().collect();
+        wanted.sort_unstable_by(|one, other| one.reference.name.cmp(&other.reference.name));
+        wanted
     }
 
     /// The names of all who may have a grant.

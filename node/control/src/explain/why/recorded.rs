@@ -296,11 +296,11 @@ impl World {
         if !is_of_task || !words::is_of_rules(record.reason()) {
             return None;
         }
-        task::assumed(&self.session(record.text("/task/root"))?, record.text("/task/name"))
+        task::assumed(&self.session_by_uid(record.text("/task/root"))?, record.text("/task/name"))
     }
 
     fn recall_caller(&self, record: &Recorded, route: &Route, case: &mut Case) {
-        case.session = self.session(record.session()).or_else(|| {
+        case.session = self.session_by_uid(record.session()).or_else(|| {
             let task = self.ended_task(record)?;
             case.seen.unknown.push("session");
             Some(task)

@@ -234,10 +234,10 @@ impl World {
                 }
                 // The others are those of tokens that it has replaced.
                 let newest = self.state.owned_by(Kind::Session, found.uid()).max_by_key(|stored| stored.created_index);
-                newest.and_then(|stored| self.session(stored.object.uid()))
+                newest.and_then(|stored| self.session_by_uid(stored.object.uid()))
             }
             SampleCaller { session, .. } if !session.is_empty() => {
-                self.session(find(Kind::Session, session, "caller.session")?.uid())
+                self.session_by_uid(find(Kind::Session, session, "caller.session")?.uid())
             }
             _ => return Ok(None),
         };

@@ -106,7 +106,7 @@ fn policies_on(state: &State, cache: &PolicyCache, object: &Object) -> Vec<Arc<P
 
 impl<'c> Edit<'c> {
     fn of(both: &'c [Compiled; 2], touched: &Touched, name: &str) -> Self {
-        let routes: Vec<&Route> = both.iter().filter_map(|side| side.routes.get(name)).map(AsRef::as_ref).collect();
+        let routes: Vec<&Route> = both.iter().filter_map(|side| side.service(name)).map(AsRef::as_ref).collect();
         let is_minor = !touched.inheriting.contains(name) && matches!(routes[..], [old, new] if is_alike(old, new));
         Self { routes, is_minor }
     }

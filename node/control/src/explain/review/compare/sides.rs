@@ -77,7 +77,7 @@ impl<'a> Sides<'a> {
         selection: &'a Selection,
         deadline: Instant,
     ) -> Result<Self, Late> {
-        let routes = both.iter().flat_map(|side| touched.services.iter().filter_map(|name| side.routes.get(name)));
+        let routes = both.iter().flat_map(|side| touched.services.iter().filter_map(|name| side.service(name)));
         let services: HashSet<_> =
             routes.flat_map(|route| behind_tools(route).chain([&*route.reference.name])).collect();
         let has_providers = both.iter().any(|side| !providers::holders(&side.state).is_empty());
@@ -141,7 +141,7 @@ impl<'a> Sides<'a> {
 
         // The programs that ask for a lost model are found by their keys.
         let names_keys = is_lost && !difference.models.is_empty() && way.through.is_empty();
-        if names_keys && let Some(user) = compiled.users.user(holder) {
+        if names_keys && let Some(user) = compiled.present_user(holder) {
             for key in ways::plain_keys(compiled, selection, &user) {
                 let way = Way { through: format!("key {key}"), key: Some(key), ..Way::default() };
                 tally.add(holder, &way, difference.clone(), targets);
@@ -152,7 +152,7 @@ impl<'a> Sides<'a> {
     /// The digest and the ways of a User who may fare like others.
     fn likeness(&mut self, holder: &str) -> Result<Option<(u64, Vec<Way>)>, Late> {
         let Review { compiled, selection, .. } = self.old.review;
-        let Some(user) = compiled.users.user(holder).filter(|_| !selection.is_by_role) else { return Ok(None) };
+        let Some(user) = compiled.present_user(holder).filter(|_| !selection.is_by_role) else { return Ok(None) };
         let key = match self.touched.users.contains(holder) {
             false => Default::default(),
             true if self.touched.has_memberships || self.touched.owners.contains(&user.reference.uid) => {

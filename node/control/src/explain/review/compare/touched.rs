@@ -86,10 +86,10 @@ impl Touched {
         }
 
         let has_all = causes.has_edition || causes.has_authorization;
-        let routes = present.routes.iter().filter(|(_, route)| {
+        let routes = present.services().filter(|route| {
             has_all || causes.namespaces.contains(&*route.namespace.name) || causes.are_among(&route.policies)
         });
-        touched.inheriting = routes.map(|(name, _)| name.clone()).collect();
+        touched.inheriting = routes.map(|route| route.reference.name.clone()).collect();
         touched.services.extend(touched.inheriting.iter().cloned());
 
         touched.groups = causes.groups.iter().map(|group| (*group).to_owned()).collect();
