@@ -14,12 +14,12 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
-use crate::{Cause, Error, Field, Input, Noun, Outcome, Type, Warning, Write, json, service};
+use crate::{Cause, Error, Field, Input, Noun, Outcome, Type, Warning, Write, allow, json, service};
 
 /// What a draft knows of the cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Context {
-    /// Only a key's scope depends on it.
+    /// A key's scope depends on it, and whether a rule admits anybody.
     pub edition: Edition,
     /// The time from which spans count.
     pub now_unix: i64,
@@ -169,6 +169,9 @@ impl Draft {
         for secret in self.noun.field("secret").and_then(|field| self.get(field)).unwrap_or_default() {
             self.warn("", format!("its Secret `{secret}` stays until you delete it"));
         }
+
+        // It would open a namesake.
+        allow::remove_everyone_rule(&mut self);
 
         let item = self.at("").clone();
         self.edit_list(&self.list_path(), &mut |items| items.retain(|other| *other != item));
