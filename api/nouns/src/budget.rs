@@ -10,10 +10,13 @@ use crate::{
 };
 
 const PERIODS: [&str; 4] = ["DAY", "WEEK", "MONTH", "LIFETIME"];
+/// The percentage at which a new Budget warns.
+pub const WARN_AT: u32 = 80;
 
 /// A limit on the spending on models.
 pub static BUDGET: Noun = Noun {
     one_of: &["total", "per-user", "per-end-user"],
+    start,
     finish,
     ..Noun::new("budget", "Budget", Kind::Budget, &[&LIMITS, &FIELDS])
 };
@@ -60,7 +63,7 @@ const FIELDS: [Field; 10] = [
         .at("spec.services")
         .list()
         .rare(),
-    Field::new("warn-at", "Warn at", "PERCENT", "The percentages at which Notifiers send a warning, such as `80`")
+    Field::new("warn-at", "Warn at", "PERCENT", "The percentages at which Notifiers send a warning. Default: `80`")
         .at("spec.warnAt")
         .list()
         .writes(field::write_numbers),
@@ -89,6 +92,11 @@ const fn limit(name: &'static str, label: &'static str, help: &'static str) -> F
 fn read_limit(draft: &Draft, field: &Field) -> Option<Vec<String>> {
     let period = field::word(json::text(draft.at("spec.every")));
     Some(json::texts(draft.at(field.path)).iter().map(|dollars| format!("{dollars}/{period}")).collect())
+}
+
+fn start(draft: &mut Draft) -> Result<(), Error> {
+    draft.put("spec.warnAt", json!([WARN_AT]));
+    Ok(())
 }
 
 /// An amount without a period keeps the stored one. A new period must not change what another limit means.

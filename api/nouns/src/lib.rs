@@ -28,7 +28,7 @@ use octelium_api::{Kind, Object, core, manifest, team::Team};
 use serde_json::Value;
 
 pub use self::{
-    budget::BUDGET,
+    budget::{BUDGET, WARN_AT},
     credential::CREDENTIAL,
     draft::{Context, Draft},
     egress::preset_of,
