@@ -25,6 +25,8 @@ pub struct Context {
     pub now_unix: i64,
     /// Those of [`Draft::needs`] that exist, and that the author may read.
     pub related: Vec<Object>,
+    /// Whether a guided form fills the input. It decides by itself which fields are needed and go together, and means an empty one.
+    pub is_guided: bool,
 }
 
 /// A new or stored thing, as a manifest.
@@ -103,6 +105,11 @@ impl Draft {
         Ok(Self { name: name.to_owned(), prefix: format!("{}.{index}.", draft.list_path()), ..draft })
     }
 
+    /// Whether it is yet to be created.
+    pub fn is_new(&self) -> bool {
+        self.is_new
+    }
+
     /// What begins the paths inside a Service's item, such as `spec.routes.2.`. It is empty for a whole resource.
     pub fn prefix(&self) -> &str {
         &self.prefix
@@ -127,6 +134,11 @@ impl Draft {
         (field.read)(self, field)
     }
 
+    /// Gives a Service or its item an empty list of callers, so that it admits only those whom the input names.
+    pub fn close(&mut self) {
+        self.put(if self.noun.is_part() { "allow" } else { "spec.allow" }, json!({}));
+    }
+
     /// Changes the fields of the input.
     ///
     /// # Errors
@@ -140,10 +152,10 @@ impl Draft {
                 self.input.set(field.name, field.normalized(values)?);
             }
         }
-        if self.is_new {
-            self.input.values.retain(|_, values| !values.is_empty());
+        if !self.context.is_guided {
+            self.input.values.retain(|_, values| !self.is_new || !values.is_empty());
+            self.check()?;
         }
-        self.check()?;
         self.warn_of_new_receiver();
 
         if self.is_new {

@@ -247,6 +247,10 @@ pub(crate) fn write(draft: &mut Draft, field: &Field, values: &[String]) -> Resu
     Ok(())
 }
 
+pub(crate) fn write_lowercase(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    write(draft, field, &Vec::from_iter(values.iter().map(|value| value.to_lowercase())))
+}
+
 pub(crate) fn write_numbers(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
     let numbers: Result<Vec<_>, _> = values.iter().map(|text| text.parse::<u32>().map(Value::from)).collect();
     put(draft, field, numbers.map_err(|_| field.invalid("expected a whole number"))?);
@@ -313,6 +317,11 @@ impl Input {
     /// Whether there is any.
     pub fn has(&self, field: &str) -> bool {
         self.one(field).is_some()
+    }
+
+    /// Whether a field gets a value or an upload.
+    pub fn fills(&self, field: &str) -> bool {
+        self.has(field) || self.uploads.contains_key(field)
     }
 
     /// Whether nothing is to change.

@@ -1,10 +1,6 @@
 //! Single sign-on for people.
 
-use octelium_api::{
-    Kind,
-    compose::{Issuer, SignOn},
-    login,
-};
+use octelium_api::{Kind, login};
 use serde_json::{Value, json};
 
 use crate::{
@@ -15,8 +11,9 @@ use crate::{
 
 const ISSUER: &str = "spec.oidc.issuerURL";
 const ADMISSION: &str = "spec.admission";
+const CREATES_USERS: &str = "spec.createUsers";
 /// Anybody can open an account at these.
-const OPEN_ISSUERS: [&str; 3] = ["https://accounts.google.com", login::GITHUB, "https://gitlab.com"];
+pub const OPEN_ISSUERS: [&str; 3] = ["https://accounts.google.com", login::GITHUB, "https://gitlab.com"];
 const PROVIDERS: [&str; 4] = ["google", "entra", "github", "issuer"];
 
 /// Where people have their accounts.
@@ -27,7 +24,7 @@ pub static IDENTITY_PROVIDER: Noun = Noun {
     ..Noun::new("identityprovider", "IdentityProvider", Kind::IdentityProvider, &[&FIELDS])
 };
 
-const FIELDS: [Field; 10] = [
+const FIELDS: [Field; 15] = [
     provider("google", "Google Workspace", "DOMAIN", "Admit the accounts of the Google Workspace with this domain").excludes(&["entra", "github", "issuer"]),
     provider("entra", "Entra tenant", "TENANT_ID", "Admit the accounts and guests of this tenant of Microsoft Entra ID").excludes(&["github", "issuer"]),
     provider("github", "GitHub organization", "ORGANIZATION", "Admit the members of this organization at GitHub").excludes(&["issuer"]),
@@ -35,13 +32,21 @@ const FIELDS: [Field; 10] = [
     Field::new("admit", "Who may log in", "all|EXPRESSION", "With an issuer, who may log in: `all` of its accounts, or a CEL expression over the claims in `ctx.assertionMap`")
         .at(ADMISSION).excludes(&["google", "entra", "github"]).reads(read_admission).writes(write_admission),
     Field::new("email-domain", "Trusted email domains", "DOMAIN", "With Entra ID: trust the tenant's email addresses in these domains")
-        .at("spec.trustedEmailDomains").list().excludes(&["google", "github", "issuer"]).writes(write_domains),
+        .at("spec.trustedEmailDomains").list().excludes(&["google", "github", "issuer"]).writes(field::write_lowercase),
     Field::new("client-id", "Client ID", "ID", "The gateway's client ID at the provider").at("clientID").required().reads(read_client).writes(write_client),
     Field::new("secret", "Client secret", "NAME", "The gateway's client secret at the provider")
         .data(Kind::Secret, "sso").at("clientSecret.fromSecret").reads(read_client).writes(write_client),
     Field::new("group", "Groups", "GROUP[=FROM]", "Put everyone into GROUP, or with `GROUP=FROM` only the members of the provider's group FROM")
         .at("spec.groupRules").repeated()
         .reads(|draft, field| Some(draft.items(field.path).iter().filter_map(rule_name).collect())).writes(write_groups),
+    Field::flag("known-users", "Only people with a User", "Refuse those who have no User yet, instead of creating one")
+        .at(CREATES_USERS).rare().reads(|draft, field| Some(json::texts(&json!(!draft.is_new && draft.at(field.path).is_null())))).writes(write_known_users),
+    Field::new("display-name", "Name on the log-in page", "TEXT", "What the log-in page calls it").at("spec.displayName").rare(),
+    Field::new("scope", "Scopes", "SCOPE", "The scopes to ask an OpenID Connect provider for. Default: `profile` and `email`")
+        .at("spec.oidc.scopes").list().rare().excludes(&["github"]).reads(|draft, field| field::read(draft, field).filter(|_| !is_github(draft))),
+    Field::new("github-url", "GitHub Enterprise Server", "URL", "The URL of your GitHub Enterprise Server")
+        .at("spec.github.url").rare().excludes(&["google", "entra", "issuer"]).reads(|draft, field| field::read(draft, field).filter(|_| draft.is_new || is_github(draft))),
+    Field::new("trusted-ca", "Private CAs", "PEM", "The certificate of a CA, if the provider's isn't publicly trusted").at("spec.tls.trustedCAs").repeated().rare(),
     DESCRIPTION,
 ];
 
@@ -49,15 +54,37 @@ const fn provider(name: &'static str, label: &'static str, value_name: &'static 
     Field::new(name, label, value_name, help).reads(read_provider).writes(write_provider)
 }
 
-/// The `spec` that one of the [`PROVIDERS`] stands for.
-fn template(field: &str, value: &str) -> Value {
-    let kind = match field {
-        "google" => Issuer::Google { domain: value },
-        "entra" => Issuer::Entra { tenant: value, domain: "" },
-        "github" => Issuer::GitHub { organization: value },
-        _ => Issuer::Oidc { url: value },
+/// The `spec` that a value of the field `google`, `entra`, `github` or `issuer` stands for.
+pub fn template(field: &str, value: &str) -> Value {
+    let lower = value.to_lowercase();
+    // A text in JSON's quotes is a literal of CEL.
+    let mut spec = match field {
+        "google" => json!({
+            "displayName": "Google",
+            "oidc": {
+                "issuerURL": "https://accounts.google.com",
+                "parameters": { "access_type": "offline", "prompt": "consent" },
+            },
+            "admission": { "match": format!("ctx.assertionMap.hd == {}", json!(lower)) },
+        }),
+        "entra" => json!({
+            "displayName": "Microsoft",
+            "oidc": {
+                "issuerURL": format!("https://login.microsoftonline.com/{lower}/v2.0"),
+                "emailClaim": "preferred_username",
+                "scopes": ["profile", "email", "offline_access"],
+            },
+            "admission": { "matchAny": true },
+        }),
+        "github" => json!({
+            "displayName": "GitHub",
+            "github": {},
+            "admission": { "match": format!("{} in ctx.assertionMap.groups", json!(lower)) },
+        }),
+        _ => json!({ "oidc": { "issuerURL": value }, "admission": { "matchAny": true } }),
     };
-    SignOn { kind, client_id: "", secret: "", groups: &[] }.spec()
+    spec["createUsers"] = json!(true);
+    spec
 }
 
 /// Which of the [`PROVIDERS`] would have written what is stored, and with which value.
@@ -92,8 +119,8 @@ fn finish(draft: &mut Draft) -> Result<(), Error> {
     let at_github = draft.at("spec.github.url").as_str().or(is_github(draft).then_some(login::GITHUB));
     let issuer = at_github.unwrap_or(json::text(draft.at(ISSUER))).trim_end_matches('/').to_ascii_lowercase();
     let admits_all = draft.at(ADMISSION).is_null() || draft.at(ADMISSION)["matchAny"] == true;
-    let is_open = admits_all && *draft.at("spec.createUsers") == true && OPEN_ISSUERS.contains(&issuer.as_str());
-    if is_open && draft.changes_any(&["issuer", "admit"]) {
+    let is_open = admits_all && *draft.at(CREATES_USERS) == true && OPEN_ISSUERS.contains(&issuer.as_str());
+    if is_open && draft.changes_any(&["issuer", "github-url", "admit", "known-users"]) {
         draft.lift("admit", format!("anybody can open an account at `{issuer}`, and so get a User here"));
     }
 
@@ -141,8 +168,9 @@ fn write_admission(draft: &mut Draft, field: &Field, values: &[String]) -> Resul
     Ok(())
 }
 
-fn write_domains(draft: &mut Draft, field: &Field, domains: &[String]) -> Result<(), Error> {
-    field::write(draft, field, &Vec::from_iter(domains.iter().map(|domain| domain.to_lowercase())))
+fn write_known_users(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    draft.put(field.path, json!(values.is_empty()));
+    Ok(())
 }
 
 fn is_github(draft: &Draft) -> bool {

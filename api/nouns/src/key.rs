@@ -1,6 +1,7 @@
 //! An API key: a Credential, and often a User and a Budget of the same name.
 
 mod admission;
+pub mod candidates;
 
 use octelium_api::{
     Kind, Object,

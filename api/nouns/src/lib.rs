@@ -33,8 +33,11 @@ pub use self::{
     draft::{Context, Draft},
     egress::preset_of,
     field::{Field, Input, Type},
-    identity_provider::IDENTITY_PROVIDER,
-    key::KEY,
+    identity_provider::{IDENTITY_PROVIDER, OPEN_ISSUERS, template as sign_on_template},
+    key::{
+        KEY,
+        candidates::{Ambiguity, Candidate},
+    },
     model::{MODEL, serves_models},
     notifier::NOTIFIER,
     outcome::{Cause, Error, Outcome, Warning, Write},

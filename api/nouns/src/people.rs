@@ -25,7 +25,9 @@ const OF_USER: [Field; 5] = [
         .at("spec.type")
         .fixed(),
     groups("group", "Groups", "The Groups that the User is in").at("spec.groups"),
-    Field::new("email", "Email address", "EMAIL", "The email address of a person").at("spec.email"),
+    Field::new("email", "Email address", "EMAIL", "The email address of a person")
+        .at("spec.email")
+        .writes(field::write_lowercase),
     POLICIES,
     DESCRIPTION,
 ];

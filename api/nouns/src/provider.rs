@@ -83,7 +83,9 @@ fn start(draft: &mut Draft) -> Result<(), Error> {
         let advice = format!("pass --url for your own server, or --type with one of {}", types().join(", "));
         return Err(if hint.is_empty() { error.advise(advice) } else { error });
     };
-    if !known.is_self_hosted && known.name != OTHER {
+    // Another URL may be a proxy that adds the key. A form has asked for one already.
+    let is_key_declined = draft.context.is_guided && draft.input.has("url");
+    if !known.is_self_hosted && known.name != OTHER && !is_key_declined {
         draft.require_secret("API key")?;
     }
     draft.input.set("type", vec![known.name.clone()]);

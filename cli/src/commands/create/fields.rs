@@ -56,6 +56,7 @@ fn file_flag(field: &Field) -> String {
 
 fn flag(field: &'static Field) -> Arg {
     let flag = Arg::new(field.name).long(field.name).value_name(field.value_name).help(field.help);
+    let flag = flag.allow_hyphen_values(field.value_name == "PEM");
     match field.r#type {
         Type::Flag => flag.value_name("BOOL").num_args(0..=1).require_equals(true).default_missing_value("true"),
         Type::Data(kind) => flag.help(format!("Use this existing {kind} in place of --{}", file_flag(field))),

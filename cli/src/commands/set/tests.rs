@@ -52,10 +52,10 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "identityprovider",
         "issuer=https://a admit=all client-id=a secret=a",
-        "issuer=https://b admit=true client-id=b secret=b group=a,b=B",
+        "issuer=https://b admit=true client-id=b secret=b group=a,b=B known-users=true display-name=A scope=a,b trusted-ca=a",
     ),
     ("identityprovider", "google=a.test client-id=a secret=a", "google=b.test"),
-    ("identityprovider", "github=a client-id=a secret=a", "github=b client-id=b"),
+    ("identityprovider", "github=a client-id=a secret=a", "github=b client-id=b github-url=https://a"),
     (
         "identityprovider",
         "entra=11111111111111111111111111111111 client-id=a secret=a",

@@ -2,45 +2,29 @@
 
 use anyhow::bail;
 use octelium_api::{
-    Kind, Object, compose,
+    Kind, compose,
     control::ListPricesRequest,
-    core::{
-        Service,
-        service::{
-            Spec,
-            spec::config::{
-                llm::{ModelRoute, model_route::Target},
-                upstream,
-            },
+    core::service::{
+        Spec,
+        spec::config::{
+            llm::{ModelRoute, model_route::Target},
+            upstream,
         },
     },
     llm::{self, catalog},
-    long_form, mcp, name,
+    long_form, name,
     origin::Origin,
-    suggest::did_you_mean,
-    team::{self, Team},
 };
+use octelium_nouns::{Ambiguity, Candidate};
 
 use super::{Arguments, trial::serves_tools};
 use crate::{
+    UsageError,
     commands::create::{self, change, model_service},
     exit::{self, Exit},
     names, output,
     session::Cluster,
 };
-
-/// A Service that the key could be for.
-struct Candidate {
-    name: String,
-    /// As it is written. A team's owners can't read the Services that are shared with them.
-    spec: Option<Box<Spec>>,
-    /// The names that it serves, which may end with `*`.
-    served: Vec<String>,
-    /// The models of the team's share; empty for all.
-    shared: Vec<String>,
-    /// Whether it has MCP tools, or may have them.
-    has_tools: bool,
-}
 
 /// Returns the names of the key's Services.
 ///
@@ -49,10 +33,7 @@ struct Candidate {
 pub(crate) async fn services(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<String>> {
     let all = Box::pin(candidates(cluster, arguments)).await?;
     let models = &Vec::from_iter(arguments.list("model").iter().map(|model| model.trim().to_owned()));
-    let hint = |model: &str| {
-        let names = all.iter().flat_map(|it| it.served.iter().filter(move |name| team::covers(&it.shared, name)));
-        did_you_mean(model, names.map(String::as_str).filter(|name| !name.ends_with('*')))
-    };
+    let hint = |model: &str| Candidate::hint(&all, model);
     if let Some(model) = models.iter().find(|model| all.iter().all(|it| it.entry(model).is_none())) {
         let place = match (arguments.list("service"), arguments.team()) {
             ([], Some(team)) => format!(" among the Services that team `{team}` may use"),
@@ -106,23 +87,11 @@ pub(crate) async fn services(cluster: &mut Cluster, arguments: &Arguments) -> an
     Ok(names)
 }
 
-/// The one that has all of the models, if there are any.
-fn for_models<'a>(all: &'a [Candidate], models: &[String]) -> anyhow::Result<Option<&'a Candidate>> {
-    let mut fitting: Vec<_> = all.iter().filter(|it| models.iter().all(|model| it.entry(model).is_some())).collect();
-    let is_exact = |it: &&Candidate| models.iter().all(|model| it.served.contains(model));
-    if fitting.iter().any(is_exact) {
-        fitting.retain(is_exact);
-    }
-
-    match fitting.as_slice() {
-        _ if models.is_empty() => Ok(None),
-        [only] => Ok(Some(only)),
-        [] => bail!("no Service has all of these models; name each one's Service with --service"),
-        several => {
-            let names = several.iter().map(|it| it.name.as_str());
-            Err(model_service::several(&format!("`{}`", models.join("`, `")), names).into())
-        }
-    }
+/// The Services that have these models.
+fn for_models<'a>(all: &'a [Candidate], models: &[String]) -> Result<Vec<&'a Candidate>, UsageError> {
+    Candidate::for_models(all, models).map_err(|Ambiguity { models, services }| {
+        model_service::several(&format!("`{}`", models.join("`, `")), services.iter().map(String::as_str))
+    })
 }
 
 /// The only one with tools, if any are wanted.
@@ -150,46 +119,13 @@ async fn candidates(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Res
     };
     let namespace = create::team::find(cluster, team_name).await?;
     let services = change::readable(cluster, Kind::Service).await?;
-    let own = services.iter().filter(|service| name::suffix(service.name()) == Some(team_name));
-    let mut all: Vec<_> = own.map(Candidate::of).collect();
-    for share in Team::of(&namespace).into_iter().flat_map(|team| &team.spec.shared_services) {
-        let (name, shared) = (name::canonical_service(&share.name), share.models.clone());
-        all.push(match services.iter().find(|service| service.name() == name) {
-            Some(service) => Candidate { shared, ..Candidate::of(service) },
-            None if shared.is_empty() && share.tools.is_empty() && share.operations.is_empty() => {
-                Candidate { name, spec: None, served: vec!["*".to_owned()], shared, has_tools: true }
-            }
-            None => Candidate { name, spec: None, served: shared.clone(), shared, has_tools: !share.tools.is_empty() },
-        });
-    }
+    let mut all = Candidate::of_team(&namespace, &services);
     if let Some(missing) = wanted.iter().find(|name| all.iter().all(|candidate| candidate.name != **name)) {
         let text = format!("Service `{missing}` is neither of team `{team_name}` nor shared with it");
         return Err(exit::Error::new(Exit::NotFound, text).into());
     }
     all.retain(|candidate| wanted.is_empty() || wanted.contains(&candidate.name));
     Ok(all)
-}
-
-impl Candidate {
-    fn of(object: &Object) -> Self {
-        let spec = Service::try_from(object.clone()).ok().and_then(|service| service.spec).unwrap_or_default();
-        let mut served: Vec<_> = models(&long_form::expanded(&spec)).map(|model| model.name.clone()).collect();
-        // Without `models`, its upstream gets every name.
-        if served.is_empty() && model_service::serves_models(object) {
-            served.push("*".to_owned());
-        }
-        let has_tools = mcp::is_served(&spec);
-        Self { name: object.name().to_owned(), spec: Some(Box::new(spec)), served, shared: Vec::new(), has_tools }
-    }
-
-    /// The name under which it serves a model: the same, else the longest wildcard, else one that a wildcard `model` covers.
-    fn entry(&self, model: &str) -> Option<&str> {
-        let served = || self.served.iter().map(String::as_str);
-        let covering = served().filter(|name| catalog::matches(name, model));
-        let best = covering.max_by_key(|name| (*name == model, name.len()));
-        best.or_else(|| served().find(|name| catalog::matches(model, name)))
-            .filter(|_| team::covers(&self.shared, model))
-    }
 }
 
 fn models(spec: &Spec) -> impl Iterator<Item = &ModelRoute> {
