@@ -1,10 +1,9 @@
 //! The forms for daily work, and the buttons that lead to them.
 //!
-//! One function answers both the GET and the POST of a form. It adds [`field`]s to a [`page::Form`], which returns their values, builds
-//! resources from these, and lets the form check, show or apply them. [`done`] is the page that follows.
+//! One function answers both the GET and the POST of a form. It adds [`field`]s to a [`page::Form`], which returns their values, has a
+//! noun make resources of these, and lets the form check, show or apply them. [`done`] is the page that follows.
 //!
-//! The forms of [`edit`] and [`parts`] take all their fields from a noun's description. The guided forms ask in their own words, and get
-//! the others by [`described::Rest`].
+//! The forms of [`edit`] and [`parts`] take all their fields from a noun's description. The [`guided`] ones ask in their own words first.
 
 mod access;
 pub mod allow;
@@ -16,6 +15,7 @@ pub mod edit;
 pub mod egress;
 mod field;
 pub mod group;
+mod guided;
 mod host;
 pub mod invite;
 pub mod key;

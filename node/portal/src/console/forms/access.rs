@@ -1,10 +1,11 @@
 //! The fields that give access: who may use a Service, and which Groups a User is in.
 
 use octelium_api::{Kind, Object};
-use serde_json::{Value, json};
+use octelium_nouns::Draft;
 
 use super::{
     field::{Control, Field},
+    guided::Guided,
     page::{BOXES_MAX, Form},
     picker::Source,
     place::Place,
@@ -12,47 +13,29 @@ use super::{
 use crate::console::{Console, text};
 
 const GROUPS_MAX: u32 = 200;
-/// The name of the rule for all callers, whom `allow` can't list.
 pub const EVERYONE: &str = "everyone";
 pub const EVERYONE_LABEL: &str = "Everyone who has a log-in or a key";
 
 /// Who may use what a form adds.
-pub enum Audience {
-    /// Those of this `allow`.
-    Listed(Value),
-    /// The callers of the Service. A new one gets this `allow`.
-    Inherited(Value),
-    /// All callers, by a rule. A new Service gets no `allow`, which would bound that rule.
-    Everyone,
+pub struct Audience {
+    /// The noun's fields that name them, each with its value.
+    callers: Vec<(&'static str, String)>,
+    /// Whether a part of a Service that exists has that Service's callers instead.
+    pub is_inherited: bool,
 }
 
 impl Audience {
-    /// Writes it into the `spec` of a new Service.
-    pub fn admit_to_service(&self, spec: &mut Value) {
-        if let Self::Listed(allow) | Self::Inherited(allow) = self {
-            spec["allow"] = allow.clone();
-            return;
-        }
-
-        spec["authorization"] = everyone(&json!({ "matchAny": true }));
-        // With such a block, only an `allow` implies these two.
-        if let Some(block) = ["llm", "mcp"].into_iter().find(|block| spec["config"][block].is_object()) {
-            spec["mode"] = json!(block.to_uppercase());
-            spec["isPublic"] = json!(true);
-        }
+    pub fn is_everyone(&self) -> bool {
+        self.callers.iter().any(|(setting, _)| *setting == "allow-everyone")
     }
 
-    /// Writes it into a provider or server of a Service that exists.
-    pub fn admit_to_part(&self, part: &mut Value) {
-        if let Self::Listed(allow) = self {
-            part["allow"] = allow.clone();
+    /// Admits them, and nobody else.
+    pub fn admit(&self, guided: &mut Guided, draft: &mut Draft) {
+        draft.close();
+        for (setting, value) in &self.callers {
+            guided.begin(setting, "access", [value]);
         }
     }
-}
-
-/// An `authorization` that allows all callers the requests which meet a condition.
-pub fn everyone(condition: &Value) -> Value {
-    json!({ "inlinePolicies": [{ "spec": { "rules": [{ "name": EVERYONE, "effect": "ALLOW", "condition": condition }] } }] })
 }
 
 /// The first Groups. A team's resources are in none.
@@ -125,15 +108,16 @@ pub(crate) async fn add_audience(form: &mut Form<'_>, place: &Place, can_inherit
         form.refuse("access", "choose everyone, or name callers under More options, but not both");
     }
 
-    let me = [&console.surroundings.user];
-    match chosen.split_once('/').unwrap_or((&chosen, "")) {
-        ("service", _) if place.is_team() => Audience::Inherited(json!({ "teams": [place.team] })),
-        ("service", _) => Audience::Inherited(json!({ "users": me })),
-        ("team", "") => Audience::Listed(json!({ "teams": [place.team] })),
-        ("team", team) => Audience::Listed(json!({ "teams": [team], "users": me })),
-        ("group", group) => Audience::Listed(json!({ "groups": [group], "users": me })),
-        ("me", _) => Audience::Listed(json!({ "users": me })),
-        (EVERYONE, _) => Audience::Everyone,
-        _ => Audience::Listed(json!({})),
-    }
+    let me = ("allow-user", console.surroundings.user.clone());
+    let own_team = ("allow-team", place.team.clone());
+    let callers = match chosen.split_once('/').unwrap_or((&chosen, "")) {
+        ("service", _) if place.is_team() => vec![own_team],
+        ("service" | "me", _) => vec![me],
+        ("team", "") => vec![own_team],
+        ("team", team) => vec![("allow-team", team.to_owned()), me],
+        ("group", group) => vec![("allow-group", group.to_owned()), me],
+        (EVERYONE, _) => vec![("allow-everyone", "true".to_owned())],
+        _ => Vec::new(),
+    };
+    Audience { callers, is_inherited: chosen == "service" }
 }

@@ -1,13 +1,10 @@
 //! Changes who may use a Service, or one of its routes, providers, models or MCP servers.
 
 use octelium_api::{
-    Kind,
+    Kind, Object, allow,
     core::{
-        Condition, InlinePolicy, Service, condition,
-        policy::{
-            self,
-            spec::{Rule, rule::Effect},
-        },
+        Service, condition,
+        policy::spec::{Rule, rule::Effect},
         service::{
             Spec,
             spec::{Allow, Mode, config::Type},
@@ -16,6 +13,7 @@ use octelium_api::{
     llm::providers,
     long_form, mcp, portable,
 };
+use octelium_nouns::{Draft, SERVICE};
 use octelium_tokens::browser::derive;
 use prost::Message;
 use tonic::Code;
@@ -24,6 +22,7 @@ use super::{
     access::{self, EVERYONE, EVERYONE_LABEL},
     done::Done,
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Paths, Step},
     place::Link,
 };
@@ -34,6 +33,7 @@ use crate::{
 
 /// Of parts, and of rules.
 const OFFERED_MAX: usize = 200;
+const LOGGED_IN: &str = "logged-in";
 const PATHS: Paths = &[("allow.groups", "groups"), ("allow.users", "users"), ("allow.teams", "teams")];
 
 /// The page at `?name=`, with `part` for a part of the Service.
@@ -56,15 +56,15 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     };
     let (form, version) = Form::editing(console, "Who may use it", &lead, &stored);
     let mut form = form.among("For a route, provider, model or server", links(name, spec, &part));
+    let mut guided = Guided::new(&SERVICE);
     if part.is_empty() {
-        let has_everyone = spec.allow.as_ref().is_some_and(|allow| allow.logged_in);
-        let allow = add_lists(&mut form, &spec.allow.clone().unwrap_or_default()).await;
+        let current = spec.allow.clone().unwrap_or_default();
+        let allow = add_lists(&mut form, &current).await;
+        add_everyone(&mut form, &mut guided, &stored, &current, &allow);
         if spec.allow.is_some() || allow != Allow::default() {
             spec.allow = Some(allow);
         }
-        if !has_everyone {
-            add_rules(&mut form, spec, is_bounded);
-        }
+        add_rules(&mut form, spec, is_bounded);
     } else {
         let current = parts(spec).into_iter().find(|(label, _)| *label == part).map(|(_, allow)| allow.clone());
         let current = current.ok_or_else(|| {
@@ -72,7 +72,8 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         })?;
         let field = Field::select("callers", &part, [("", "Whoever may use the Service"), ("listed", "Only these")]);
         let is_listed = !form.add(field.value(if current.is_some() { "listed" } else { "" })).is_empty();
-        let allow = add_lists(&mut form, &current.clone().unwrap_or_default()).await;
+        let mut allow = add_lists(&mut form, &current.clone().unwrap_or_default()).await;
+        allow.logged_in = !form.add_boxes(everyone_field(LOGGED_IN, allow.logged_in)).is_empty();
         if !is_listed && current.is_none() && allow != Allow::default() {
             form.refuse("callers", "the list that you have entered applies only with “Only these”");
         }
@@ -88,7 +89,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     if !stored.attached_policies().is_empty() && part.is_empty() && !is_bounded {
         console.note("", &format!("its Policies may admit others: `{}`", stored.attached_policies().join("`, `")));
     }
-    form.update(&stored, wanted.into(), &version, PATHS);
+    guided.update(&mut form, Draft::open(&SERVICE, &wanted.into()), &stored, &version, PATHS).await;
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
@@ -109,39 +110,55 @@ async fn add_lists(form: &mut Form<'_>, current: &Allow) -> Allow {
         groups: form.add_choice(access::groups_field("Groups"), groups, &current.groups),
         teams: form.add_choice(Field::text("teams", "Teams"), teams, &current.teams),
         users: form.add_users(users, &current.users).await,
-        logged_in: current.logged_in && keeps_everyone(form),
+        logged_in: current.logged_in,
     }
 }
 
-fn keeps_everyone(form: &mut Form<'_>) -> bool {
-    let field = Field::new(Control::Checkboxes, "logged-in", "All others").choices([("yes", EVERYONE_LABEL)]);
-    !form.add_boxes(field.value("yes")).is_empty()
+fn everyone_field(name: &str, is_ticked: bool) -> Field {
+    let field = Field::new(Control::Checkboxes, name, "All others").choices([("yes", EVERYONE_LABEL)]);
+    field.value(if is_ticked { "yes" } else { "" })
 }
 
-/// Lets the visitor admit everyone, and remove inline rules that only admit. Removing any other could widen access.
+/// Adds the box for all callers of the whole Service. `before` and `after` are its lists.
+fn add_everyone(form: &mut Form<'_>, guided: &mut Guided, stored: &Object, before: &Allow, after: &Allow) {
+    let mut draft = Draft::open(&SERVICE, stored);
+    draft.context.edition = form.console.logins.edition();
+    let was_open = SERVICE.field("allow-everyone").and_then(|field| draft.get(field)).is_some_and(|it| !it.is_empty());
+
+    let is_ticked = !form.add_boxes(everyone_field(EVERYONE, was_open)).is_empty();
+    let has_lists = allow::lists(after).iter().any(|(.., names)| !names.is_empty());
+    let is_changed = !was_open || before != after;
+    if is_ticked && has_lists && is_changed && draft.context.edition.allow_bounds_policies() {
+        form.refuse(EVERYONE, "a list limits nothing beside everyone, so empty the lists above or untick this");
+    }
+
+    // The box can also be posted under the name that it has for a part.
+    let is_open = is_ticked || (before.logged_in && form.console.field(LOGGED_IN) == "yes");
+    if is_open != was_open {
+        guided.replace("allow-everyone", EVERYONE, is_open.then_some(true));
+    }
+}
+
+/// Lets the visitor remove inline rules that only admit. Removing any other could widen access.
 /// `is_bounded`: whether the stored `allow` keeps such rules from admitting anybody.
 fn add_rules(form: &mut Form<'_>, spec: &mut Spec, is_bounded: bool) {
-    let condition = Some(Condition { r#type: Some(condition::Type::MatchAny(true)) });
-    let rule = Rule { name: EVERYONE.to_owned(), effect: Effect::Allow.into(), condition, ..Rule::default() };
-    let everyone =
-        InlinePolicy { spec: Some(policy::Spec { rules: vec![rule], ..Default::default() }), ..Default::default() };
     let before = spec.authorization.clone().unwrap_or_default();
     let mut after = before.clone();
     let policies = &mut after.inline_policies;
-
-    let field = Field::new(Control::Checkboxes, EVERYONE, "All others").choices([("yes", EVERYONE_LABEL)]);
-    let was_open = policies.contains(&everyone) && !is_bounded;
-    let is_open = !form.add_boxes(field.value(if was_open { "yes" } else { "" })).is_empty();
-    if is_open && form.console.logins.edition().allow_bounds_policies() {
-        remove_allow(form, spec);
-    }
 
     let id = |rule: &Rule| derive("rule", &rule.encode_to_vec());
     let label = |rule: &Rule| {
         let condition = text::cut(&rule.condition.as_ref().map(outline).unwrap_or_default(), 200);
         if rule.name.is_empty() { condition } else { format!("{}: {condition}", rule.name) }
     };
-    let rules = policies.iter().filter(|it| **it != everyone).flat_map(|it| &it.spec).flat_map(|spec| &spec.rules);
+    let has_own_box = |rule: &Rule| {
+        let condition = rule.condition.as_ref().and_then(|condition| condition.r#type.as_ref());
+        !is_bounded
+            && rule.name == EVERYONE
+            && rule.priority == 0
+            && condition == Some(&condition::Type::MatchAny(true))
+    };
+    let rules = policies.iter().flat_map(|it| &it.spec).flat_map(|spec| &spec.rules).filter(|rule| !has_own_box(rule));
     let restricts = |rule: &Rule| rule.approval.is_some() || !rule.mark.is_empty();
     let admitting = rules.filter(|rule| rule.effect() == Effect::Allow && !restricts(rule) && !rule.is_shadow);
     let title = if is_bounded { "Remove rules that allow" } else { "Remove rules that also admit callers" };
@@ -153,24 +170,8 @@ fn add_rules(form: &mut Form<'_>, spec: &mut Spec, is_bounded: bool) {
         spec.rules.retain(|rule| !removed.contains(&id(rule)));
         !spec.rules.is_empty() || !spec.require.is_empty()
     });
-    match is_open {
-        true => access::extend(policies, vec![everyone]),
-        false => policies.retain(|policy| *policy != everyone),
-    }
     if after != before {
         spec.authorization = (after.encoded_len() > 0).then_some(after);
-    }
-}
-
-/// Removes the Service's own `allow`, and spells out what that has implied.
-fn remove_allow(form: &mut Form<'_>, spec: &mut Spec) {
-    let mode = long_form::mode(spec);
-    let was_short = long_form::is_short(spec);
-    if spec.allow.take().is_some_and(|allow| allow != Allow::default()) {
-        form.refuse(EVERYONE, "a Service with a list admits nobody else, so empty the lists above or untick this");
-    }
-    if was_short {
-        keep_mode_and_url(spec, mode);
     }
 }
 

@@ -6,15 +6,15 @@ use octelium_api::{
     core::{Budget, budget::Spec, service::spec::config::llm::plugin::token_rate_limit::calendar::Every},
     portable,
 };
-use serde_json::{Value, json};
+use octelium_nouns::{BUDGET, Draft, WARN_AT};
 use tonic::Code;
 
 use super::{
     access,
-    described::Rest,
     done::Done,
     edit,
     field::Field,
+    guided::Guided,
     page::{Form, Paths, Step},
     picker::Source,
     place::Place,
@@ -24,32 +24,22 @@ use crate::{
     page,
 };
 
-/// The percentage at which a new Budget warns.
-pub const WARN_AT: u32 = 80;
 /// The most exceptions that get a field.
 const EXCEPTIONS_MAX: usize = 20;
-const REST: Rest = Rest {
-    noun: &octelium_nouns::BUDGET,
-    asked: "total per-user per-end-user group user key team model service warn-at",
-};
+const SUBJECT_FIELDS: [&str; 4] = ["user", "key", "group", "team"];
 /// In the order of the field `for`, after its first choice.
 const SUBJECTS: [Source; 4] =
     [Source::Resources(Kind::User), Source::Resources(Kind::Credential), Source::Resources(Kind::Group), Source::Teams];
-const PATHS: Paths = &[
-    ("spec.total", "total"),
-    ("spec.perUser", "per-user"),
-    ("spec.perEndUser", "per-end-user"),
-    ("spec.every", "every"),
-    ("spec.warnAt", "warn-at"),
-    ("spec.services", "services"),
-    ("spec.models", "models"),
-    ("spec.for", "subject"),
-    ("metadata", "name"),
-];
+const PATHS: Paths = &[("spec.every", "every"), ("spec.for", "subject"), ("metadata", "name")];
 
 pub fn period() -> Field {
     let periods = [("MONTH", "Each month"), ("WEEK", "Each week"), ("DAY", "Each day"), ("LIFETIME", "Never renews")];
     Field::select("every", "Period", periods)
+}
+
+/// The value of a noun's limit, if there are any dollars.
+pub fn amount(dollars: &str, period: &str) -> Option<String> {
+    (!dollars.is_empty()).then(|| format!("{dollars}/{period}"))
 }
 
 pub(crate) async fn answer(console: &Console) -> Outcome {
@@ -60,7 +50,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
 }
 
 async fn create(console: &Console) -> Outcome {
-    let given = ["user", "key", "group", "team"].map(|member| (member, console.parameter(member)));
+    let given = SUBJECT_FIELDS.map(|member| (member, console.parameter(member)));
     let (member, subject) = given.into_iter().find(|(_, name)| !name.is_empty()).unwrap_or_default();
     let subject = if member == "user" { console.user_name(subject).await? } else { subject };
     let mut place = Place::of(console, Kind::Budget, &subject).await?;
@@ -105,9 +95,14 @@ async fn create(console: &Console) -> Outcome {
         own if member == "user" && own != typed && console.find(Kind::User, &own).await.is_none() => typed,
         own => own,
     };
-    let mut spec =
+
+    let mut guided = Guided::new(&BUDGET);
+    for setting in SUBJECT_FIELDS {
+        guided.set(setting, "subject", (member == setting).then_some(&subject));
+    }
+    let mut shown =
         Spec { warn_at: vec![WARN_AT], services: access::list(&console.parameter("service")), ..Spec::default() };
-    add_amounts(&mut form, &mut spec);
+    let services = add_amounts(&mut form, &mut guided, &mut shown);
     let field = Field::text("name", "Name of the budget").suffix(&place.suffix()).rare();
     let name =
         match form.add(field.hint(
@@ -115,15 +110,10 @@ async fn create(console: &Console) -> Outcome {
         )) {
             name if !name.is_empty() => place.name(&name),
             _ if !subject.is_empty() => place.derived(&subject, ""),
-            _ => place.derived(spec.services.first().map_or("everyone", |service| service), ""),
+            _ => place.derived(services.first().map_or("everyone", |service| service), ""),
         };
 
-    let mut manifest = octelium_api::manifest::message_to_json(&spec);
-    if member != "everyone" {
-        manifest["for"] = Value::from_iter([(member, subject)]);
-    }
-    form.create(Kind::Budget, &json!({ "metadata": { "name": name }, "spec": manifest }), PATHS);
-    REST.add(&mut form, &name).await;
+    guided.create(&mut form, Draft::new(&BUDGET, &name), PATHS).await;
     finish(form, &name).await
 }
 
@@ -165,36 +155,36 @@ async fn change(console: &Console, name: &str) -> Outcome {
     );
     let verb = if Owner::of(&stored).is_some() { "" } else { "Save the budget" };
     let mut form = Form::new(console, "Change a budget", verb, &lead);
-    add_amounts(&mut form, spec);
+    let mut guided = Guided::new(&BUDGET);
+    add_amounts(&mut form, &mut guided, spec);
     if spec.exceptions.len() > EXCEPTIONS_MAX {
         form.link(format!("Edit all {} exceptions", spec.exceptions.len()), editor::link(Kind::Budget, name));
     }
     form.link("All its settings".to_owned(), edit::link(Kind::Budget, name));
     edit::add_links(&mut form, &stored).await;
     let version = form.add(Field::hidden("version", &apply::version(&stored)));
-    form.update(&stored, wanted.into(), &version, PATHS);
+    guided.update(&mut form, Draft::open(&BUDGET, &wanted.into()), &stored, &version, PATHS).await;
     finish(form, name).await
 }
 
-/// Adds the fields for a part of `spec`, and puts their values there.
-fn add_amounts(form: &mut Form<'_>, spec: &mut Spec) {
-    spec.total = form.add_dollars(
-        Field::text("total", "Amount in US dollars")
-            .conditional()
-            .value(&spec.total)
-            .hint("For all its calls together."),
-    );
+/// Adds the fields that show `spec`, and returns the chosen Services. The noun has no exceptions, so those are changed in `spec`.
+fn add_amounts(form: &mut Form<'_>, guided: &mut Guided, spec: &mut Spec) -> Vec<String> {
+    let field = Field::text("total", "Amount in US dollars").conditional().hint("For all its calls together.");
+    let total = form.add_dollars(field.value(&spec.total));
     let every = if spec.every() == Every::Unset { "" } else { spec.every().as_str_name() };
-    spec.set_every(Every::from_str_name(&form.add(period().value(every))).unwrap_or_default());
+    let every = form.add(period().value(every));
+
     let shown = spec.warn_at.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
     let field = Field::text("warn-at", "Warn at").suffix("%").value(&shown);
     let typed = form.add(field.hint("One or more percentages, such as `80, 95`. Notifiers send the warning."));
     match access::list(&typed.replace('%', "")).iter().map(|item| item.parse()).collect::<Result<Vec<u32>, _>>() {
-        Ok(percentages) => spec.warn_at = percentages,
+        Ok(percentages) => guided.replace("warn-at", "warn-at", percentages),
         Err(_) => form.refuse("warn-at", "write whole numbers from 1 to 100, with commas between them"),
     }
+    guided.omit(&["warn-at"]);
+
     let field = Field::text("per-user", "Amount for each person or program").value(&spec.per_user);
-    spec.per_user = form.add_dollars(if spec.per_user.is_empty() { field.rare() } else { field });
+    let per_user = form.add_dollars(field.rare_if(spec.per_user.is_empty()));
     for exception in spec.exceptions.iter_mut().take(EXCEPTIONS_MAX) {
         let field = Field::text(&format!("exception-{}", exception.user), &format!("Amount for {}", exception.user));
         let until = if exception.until.is_empty() { String::new() } else { format!(" until {}", exception.until) };
@@ -204,21 +194,29 @@ fn add_amounts(form: &mut Form<'_>, spec: &mut Spec) {
     spec.exceptions.retain(|exception| !exception.amount.is_empty());
     let field = Field::text("per-end-user", "Amount for each end user").value(&spec.per_end_user);
     let field = field.hint("For each customer that a program names in its calls.");
-    spec.per_end_user = form.add_dollars(if spec.per_end_user.is_empty() { field.rare() } else { field });
+    let per_end_user = form.add_dollars(field.rare_if(spec.per_end_user.is_empty()));
+
+    let limits = [("total", total), ("per-user", per_user), ("per-end-user", per_end_user)];
+    if limits.iter().all(|(_, dollars)| dollars.is_empty()) {
+        form.refuse("total", "fill this in");
+    }
+    for (setting, dollars) in limits {
+        guided.replace(setting, setting, amount(&dollars, &every));
+    }
+
     let field = Field::text("services", "Only for these Services").value(&spec.services.join(", "));
     let field =
         field.list().searches(&[Source::Resources(Kind::Service)]).hint("By default, calls to all Services count.");
-    spec.services = access::list(&form.add(if spec.services.is_empty() { field.rare() } else { field }));
+    let services = access::list(&form.add(field.rare_if(spec.services.is_empty())));
+    guided.replace("service", "services", &services);
+
     let field = Field::text("models", "Only for these models").value(&spec.models.join(", "));
     let field = field.hint("Such as `smart, gpt-*`. A model counts under each of its names.");
-    let typed = form.add(if spec.models.is_empty() { field.rare() } else { field });
+    let typed = form.add(field.rare_if(spec.models.is_empty()));
     // A stored name may have a comma or a space.
-    if typed != spec.models.join(", ") {
-        spec.models = access::list(&typed);
-    }
-    if spec.total.is_empty() && spec.per_user.is_empty() && spec.per_end_user.is_empty() {
-        form.refuse("total", "fill this in");
-    }
+    let models = if typed == spec.models.join(", ") { spec.models.clone() } else { access::list(&typed) };
+    guided.replace("model", "models", models);
+    services
 }
 
 async fn finish(mut form: Form<'_>, name: &str) -> Outcome {

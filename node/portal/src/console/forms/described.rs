@@ -5,10 +5,9 @@
 mod controls;
 
 use octelium_api::{Kind, Object};
-use octelium_nouns::{Draft, Error, Input, Noun, Outcome, Type, Warning, Write};
+use octelium_nouns::{Draft, Error, Input, Noun, Outcome, Type, Warning};
 
 use super::{
-    access,
     field::{Control, Field},
     page::{Form, Paths},
 };
@@ -28,9 +27,7 @@ pub struct Described<'s> {
 
 impl<'s> Described<'s> {
     pub fn new(form: &mut Form<'_>, noun: &'static Noun, mut draft: Draft, holder: Option<&'s Object>) -> Self {
-        draft.context.edition = form.console.logins.edition();
-        draft.context.now_unix = form.in_days("0").seconds;
-        form.noun = Some(noun);
+        prepare(form, noun, &mut draft);
         Self { noun, draft, holder, looked_for: Vec::new(), input: Input::default() }
     }
 
@@ -93,6 +90,13 @@ impl<'s> Described<'s> {
         }
     }
 
+    /// Adds all fields but these, folded away.
+    pub async fn add_rare(&mut self, form: &mut Form<'_>, omitted: &[&str]) {
+        for field in self.noun.fields().filter(|field| !omitted.contains(&field.name)) {
+            self.add_field(form, field, true).await;
+        }
+    }
+
     /// Names a field that contradicts a ticked box by its label. The server would name its path.
     fn refuse_conflicts(&self, form: &mut Form<'_>) {
         for flag in self.noun.fields().filter(|field| matches!(field.r#type, Type::Flag)) {
@@ -107,46 +111,28 @@ impl<'s> Described<'s> {
         }
     }
 
-    /// The draft holds the values of a guided form's own fields. The input continues their lists, and mustn't contradict them.
-    fn join_asked(&mut self, form: &mut Form<'_>) {
-        let noun = self.noun;
-        for field in noun.fields() {
-            let Some(entered) = self.input.take(field.name) else { continue };
-            let mut excluded = field.conflicts.iter().filter_map(|other| noun.field(other));
-            if let Some(other) = excluded.find(|other| !self.stored(other.name).is_empty()) {
-                form.refuse(field.name, &format!("this can't be combined with “{}”", other.label));
-            }
-
-            let mut values = if field.is_list { self.stored(field.name) } else { Vec::new() };
-            access::extend(&mut values, entered);
-            self.input.set(field.name, values);
-        }
-    }
-
     /// Adds the changes to a form that is sent.
     pub async fn write(mut self, form: &mut Form<'_>, paths: Paths) {
-        for write in self.writes(form).await {
-            form.write(write, paths);
-        }
-    }
-
-    async fn writes(&mut self, form: &mut Form<'_>) -> Vec<Write> {
         if !form.is_valid() {
-            return Vec::new();
+            return;
         }
         self.read_related(form, self.draft.needs(&self.input)).await;
 
-        match self.draft.clone().write(&self.input) {
+        match self.draft.write(&self.input) {
             Ok(Outcome { writes, warnings }) => {
                 add_warnings(form, warnings);
-                writes
+                writes.into_iter().for_each(|write| form.write(write, paths));
             }
-            Err(error) => {
-                refuse(form, &error);
-                Vec::new()
-            }
+            Err(error) => refuse(form, &error),
         }
     }
+}
+
+/// Tells a draft and its form of each other.
+pub fn prepare(form: &mut Form<'_>, noun: &'static Noun, draft: &mut Draft) {
+    draft.context.edition = form.console.logins.edition();
+    draft.context.now_unix = form.in_days("0").seconds;
+    form.noun = Some(noun);
 }
 
 pub fn refuse(form: &mut Form<'_>, error: &Error) {
@@ -154,7 +140,7 @@ pub fn refuse(form: &mut Form<'_>, error: &Error) {
 }
 
 /// Emptying a field may allow more. The visitor has to confirm each such effect.
-fn add_warnings(form: &mut Form<'_>, warnings: Vec<Warning>) {
+pub fn add_warnings(form: &mut Form<'_>, warnings: Vec<Warning>) {
     let (lifts, others): (Vec<_>, Vec<_>) = warnings.into_iter().partition(|warning| warning.lifts_limit);
     form.warnings.extend(others.into_iter().map(|warning| warning.message));
     if lifts.is_empty() {
@@ -165,58 +151,5 @@ fn add_warnings(form: &mut Form<'_>, warnings: Vec<Warning>) {
     let field = Field::new(Control::Checkboxes, "lifts", "This change allows more").choices(choices);
     if form.add_boxes(field).len() < lifts.len() {
         form.refuse("lifts", "confirm that you mean this");
-    }
-}
-
-/// Completes a guided form with the fields of its noun that it doesn't ask for in its own words.
-pub struct Rest {
-    pub noun: &'static Noun,
-    /// The names of the fields that the form has, separated by spaces.
-    pub asked: &'static str,
-}
-
-impl Rest {
-    /// Adds them to the options that are folded away, and their values to the new thing of this name.
-    pub async fn add(&self, form: &mut Form<'_>, name: &str) {
-        Box::pin(self.complete(form, name, None)).await;
-    }
-
-    /// The same for a form that changes a resource.
-    pub async fn add_stored(&self, form: &mut Form<'_>, stored: &Object) {
-        Box::pin(self.complete(form, stored.name(), Some(stored))).await;
-    }
-
-    async fn complete(&self, form: &mut Form<'_>, name: &str, stored: Option<&Object>) {
-        let noun = self.noun;
-        let shown = stored.map_or_else(|| Draft::new(noun, name), |stored| Draft::open(noun, stored));
-        let mut described = Described::new(form, noun, shown, stored);
-        for field in noun.fields() {
-            if !self.asked.split(' ').any(|asked| asked == field.name) {
-                described.add_field(form, field, true).await;
-            }
-        }
-
-        let input = described.input;
-        let opened = match form.pending(noun.kind).filter(|_| !input.is_empty()) {
-            Some(service) if noun.is_part() => Draft::open_part(noun, service, name),
-            Some(object) => Ok(Draft::open(noun, object)),
-            None => return,
-        };
-        let mut described = match opened {
-            Ok(draft) => Described::new(form, noun, draft, stored),
-            Err(error) => return refuse(form, &error),
-        };
-
-        described.input = input;
-        if stored.is_none() {
-            described.join_asked(form);
-        }
-
-        for write in described.writes(form).await {
-            match write.wanted {
-                Some(wanted) if wanted.kind() == noun.kind => form.replace_pending(wanted),
-                _ => form.write(write, &[]),
-            }
-        }
     }
 }

@@ -1,19 +1,18 @@
 //! Creates Groups, and changes who is in them. Membership is a field of each User.
 
 use octelium_api::{Kind, core::User, portable};
-use serde_json::json;
+use octelium_nouns::{Draft, GROUP};
 
 use super::{
     access,
-    described::Rest,
     done::Done,
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Paths, Step},
     place::Place,
 };
 use crate::console::{Console, Outcome, apply, profile::group::Members, url};
 
-const REST: Rest = Rest { noun: &octelium_nouns::GROUP, asked: "description" };
 const RIGHTS: [(&str, &str); 3] = [
     ("", "Nothing"),
     ("octelium-api-read-only", "They may read the cluster's resources"),
@@ -25,16 +24,15 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let lead = "Services, teams and budgets can name a Group in place of each of its members.";
     let mut form = Form::new(console, "Create a Group", "Create the Group", lead);
     let name = form.add(Place::default().name_field("Name", "developers"));
-    let description = form.add(Field::text("description", "Description"));
+    let mut guided = Guided::new(&GROUP);
+    guided.ask(&mut form, "description", Field::text("description", "Description"));
     let mut members = Vec::new();
     if console.may_write("update", Kind::User, "").await {
         members = form.add_list(access::users_field(console, "add", "Members").await, &[]);
     }
     let rights = form.add(Field::select("rights", "What its members may administer", RIGHTS));
-    let spec = if rights.is_empty() { json!({}) } else { json!({ "authorization": { "policies": [rights] } }) };
-    let manifest = json!({ "metadata": { "name": name, "description": description }, "spec": spec });
-    form.create(Kind::Group, &manifest, &[("description", "description"), ("authorization", "rights"), ("", "name")]);
-    REST.add(&mut form, &name).await;
+    guided.begin("policy", "rights", [rights]);
+    guided.create(&mut form, Draft::new(&GROUP, &name), &[("", "name")]).await;
     set_membership(&mut form, &name, members, true).await;
     finish(form, &name, &format!("the Group `{name}` is created")).await
 }

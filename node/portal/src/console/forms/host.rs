@@ -1,29 +1,24 @@
 //! The new or existing Service to which a form adds a provider or an MCP server.
 
 use octelium_api::{
-    Kind, Object, compose,
-    core::{
-        ListServiceOptions, Service,
-        service::spec::{
-            Mode,
-            config::{Http, Type},
-        },
-    },
-    long_form,
+    Object,
+    core::{ListServiceOptions, Service, service::spec::Mode},
     meta::{CommonListOptions, ObjectReference},
     name, portable,
 };
+use octelium_nouns::{Draft, Outcome, SERVICE, Write};
 use octelium_tokens::browser::origin_of;
-use serde_json::{Value, json};
 
 use super::{
-    access::{self, Audience, extend},
+    access::{self, Audience},
+    described,
     field::Field,
+    guided::Guided,
     page::{Form, Paths},
     place::Place,
 };
 use crate::{
-    console::{Console, api, lists, owner::Owner},
+    console::{Console, api, apply, lists, owner::Owner},
     words,
 };
 
@@ -66,33 +61,70 @@ impl<'s> Host<'s> {
         host
     }
 
-    /// A provider or server with its `allow`. In a new Service it needs none.
-    pub fn part(&self, mut part: Value) -> Value {
-        if self.stored.is_some() {
-            self.audience.admit_to_part(&mut part);
+    /// Adds the noun's other fields, and the changes that give the Service this provider or server. The first of `paths` is for a new
+    /// Service's name.
+    pub async fn add(&self, form: &mut Form<'_>, mut guided: Guided, part: &str, paths: Paths, of_secret: Paths) {
+        let noun = guided.noun;
+        let added = Draft::new_part(noun, &self.name, self.stored, part);
+        // A form that is sent again finds its own part, and must yield the same changes.
+        let existing = self.stored.and_then(|stored| Draft::open_part(noun, stored, part).ok());
+        let Some(mut draft) = added.as_ref().ok().cloned().or(existing) else { return };
+
+        if self.stored.is_some() && !self.audience.is_inherited {
+            self.check_everyone(form);
+            self.audience.admit(&mut guided, &mut draft);
         }
-        part
+        guided.advice = "add it to another Service, or to a new one";
+        guided.omit(&["allow-everyone"]);
+        guided.add_others(form, Draft::new(noun, part)).await;
+
+        let Some(outcome) = Box::pin(guided.outcome(form, draft)).await else { return };
+        if let Err(taken) = added
+            && !self.is_repetition(&outcome)
+        {
+            return guided.refuse(form, &taken);
+        }
+
+        let service = outcome.own().clone();
+        described::add_warnings(form, outcome.warnings);
+        for secret in outcome.writes.into_iter().take_while(|write| write.wanted.as_ref() != Some(&service)) {
+            form.write(secret, of_secret);
+        }
+        match self.stored {
+            Some(stored) => form.update(stored, service, &self.version, &paths[1..]),
+            None => Box::pin(self.create(form, &service, paths)).await,
+        }
     }
 
-    /// Creates the Service with this `spec`, or adds that to it. `is_part` is the condition for requests to what is added. The first of `paths` is for a new Service's name.
-    pub fn write(&self, form: &mut Form<'_>, mut spec: Value, is_part: &Value, paths: Paths) {
-        let Some(stored @ Object::Service(service)) = self.stored else {
-            self.audience.admit_to_service(&mut spec);
-            return form.create(Kind::Service, &json!({ "metadata": { "name": self.name }, "spec": spec }), paths);
-        };
-        spec["mode"] = json!(service.spec.as_ref().map(|spec| long_form::mode(spec).as_str_name()));
-        if matches!(self.audience, Audience::Everyone) {
-            let has_allow = service.spec.as_ref().is_some_and(|spec| spec.allow.is_some());
-            if has_allow && form.console.logins.edition().allow_bounds_policies() {
-                let message = "this Service admits only listed callers; choose a Group or a new Service, or first open all of it under “Who may use it” on its page";
-                form.refuse("access", message);
-            }
-            spec["authorization"] = access::everyone(is_part);
-        }
-        if let Some(addition) =
-            form.read(Kind::Service, &json!({ "metadata": { "name": self.name }, "spec": spec }), paths)
-        {
-            form.update(stored, merged(stored, addition), &self.version, &paths[1..]);
+    /// The callers of a new Service are its own, so that later providers or servers can inherit them.
+    async fn create(&self, form: &mut Form<'_>, service: &Object, paths: Paths) {
+        let mut guided = Guided::new(&SERVICE);
+        let mut draft = Draft::open(&SERVICE, service);
+        self.audience.admit(&mut guided, &mut draft);
+
+        // The server's errors are still about the fields of the part.
+        let noun = form.noun;
+        let wanted = guided.outcome(form, draft).await.map(|outcome| outcome.own().clone());
+        form.noun = noun;
+        form.write(Write { stored: None, wanted }, paths);
+    }
+
+    /// Whether it leaves the Service as it is, and the server refuses it unless this same form has made that change.
+    fn is_repetition(&self, outcome: &Outcome) -> bool {
+        let has_secret = outcome.writes.len() > 1;
+        self.stored.is_some_and(|stored| {
+            portable::object(outcome.own()) == portable::object(stored)
+                && (has_secret || self.version != apply::version(stored))
+        })
+    }
+
+    /// Where a Service's list bounds its Policies, the form doesn't open a part of it to everyone either.
+    fn check_everyone(&self, form: &mut Form<'_>) {
+        let Some(Object::Service(Service { spec: Some(spec), .. })) = self.stored else { return };
+        let has_list = spec.allow.as_ref().is_some_and(|allow| !allow.logged_in);
+        if self.audience.is_everyone() && has_list && form.console.logins.edition().allow_bounds_policies() {
+            let message = "this Service admits only listed callers; choose a Group or a new Service, or first open all of it under “Who may use it” on its page";
+            form.refuse("access", message);
         }
     }
 
@@ -126,35 +158,4 @@ pub(crate) async fn list(console: &Console, namespace: &str, mode: Mode, wanted:
     };
     let list = console.read(api::LIST_SERVICE, request).await.unwrap_or_default();
     list.items.into_iter().map(Object::from).collect()
-}
-
-/// The stored Service with what it lacks of `addition`.
-fn merged(stored: &Object, addition: Object) -> Object {
-    let [mut service, addition] =
-        [portable::object(stored), addition].map(|it| Service::try_from(it).unwrap_or_default());
-    let (spec, more) = (service.spec.get_or_insert_default(), addition.spec.unwrap_or_default());
-    if let Some(more) = more.authorization {
-        extend(&mut spec.authorization.get_or_insert_default().inline_policies, more.inline_policies);
-    }
-    if let Some(more) = more.dynamic_config {
-        extend(&mut spec.dynamic_config.get_or_insert_default().configs, more.configs);
-    }
-    match more.config.and_then(|config| config.r#type) {
-        Some(Type::Llm(more)) => {
-            if let Some(block) = compose::llm_mut(&mut service) {
-                block.record_content |= more.record_content;
-                extend(&mut block.providers, more.providers);
-                extend(&mut block.models, more.models);
-            }
-        }
-        Some(Type::Mcp(more)) => {
-            if let Some(Type::Mcp(block) | Type::Http(Http { mcp: Some(block), .. })) =
-                &mut spec.config.get_or_insert_default().r#type
-            {
-                extend(&mut block.servers, more.servers);
-            }
-        }
-        _ => {}
-    }
-    service.into()
 }

@@ -8,15 +8,16 @@ use octelium_api::{
     portable,
     team::Team,
 };
+use octelium_nouns::{Draft, USER, Write};
 use octelium_tokens::browser::derive;
 use serde_json::json;
 use tonic::Code;
 
 use super::{
     access,
-    described::Rest,
     done::{Done, Product},
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Step},
     place::Place,
     team::{ROLES_HINT, give},
@@ -31,7 +32,6 @@ use crate::{
     words,
 };
 
-const REST: Rest = Rest { noun: &octelium_nouns::USER, asked: "type group email" };
 const NAMESPACES_MAX: u32 = 200;
 
 pub(crate) async fn answer(console: &Console) -> Outcome {
@@ -71,7 +71,9 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         "metadata": { "name": place.derived(&user, &format!("invite-{}", mark.to_ascii_lowercase())) },
         "spec": { "type": "INVITATION", "user": user, "expiresAt": end.to_string() },
     });
-    form.create(Kind::Credential, &invitation, &[("expiresAt", "days"), ("", "name")]);
+    let paths = &[("expiresAt", "days"), ("", "name")];
+    let wanted = form.read(Kind::Credential, &invitation, paths);
+    form.write(Write { stored: None, wanted }, paths);
     let applied = match form.submit().await? {
         Step::Show(page) => return Ok(page),
         Step::Applied(applied) => applied,
@@ -143,15 +145,15 @@ async fn new_person<'c>(console: &'c Console, place: &Place) -> (Form<'c>, Strin
     };
     let mut form = Form::new(console, "Invite a person", "Invite", lead).at(place);
     let name = place.name(&form.add(place.name_field("Name", "ann-lee")));
-    let email = match place.is_team() {
-        true => String::new(),
-        false => form.add(Field::text("email", "Email address").hint("It identifies the person. No email is sent.")),
-    };
+    let mut guided = Guided::new(&USER);
+    if !place.is_team() {
+        let field = Field::text("email", "Email address").hint("It identifies the person. No email is sent.");
+        guided.ask(&mut form, "email", field);
+    }
     let groups = access::add_groups(&mut form, &access::groups(console, place).await, access::groups_field("Groups"));
-    let spec = json!({ "type": "HUMAN", "email": email.to_ascii_lowercase(), "groups": groups });
-    let paths = &[("spec.email", "email"), ("spec.groups", "groups"), ("", "name")];
-    form.create(Kind::User, &json!({ "metadata": { "name": name }, "spec": spec }), paths);
-    REST.add(&mut form, &name).await;
+    guided.set("group", "groups", groups);
+    guided.omit(&["type", "email"]);
+    guided.create(&mut form, Draft::new(&USER, &name), &[("", "name")]).await;
     if !place.is_team() && !place.all.teams.is_empty() && console.may_write("update", Kind::Namespace, "").await {
         add_role(&mut form, &name).await;
     }

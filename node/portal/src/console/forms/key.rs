@@ -4,20 +4,20 @@ pub mod models;
 pub mod scope;
 
 use octelium_api::{
-    Kind, Object, compose,
+    Kind, Object,
     core::{Credential, Service, credential::spec::Type, service::spec::Mode},
-    manifest, portable,
+    portable,
     scope::Lists,
 };
-use serde_json::json;
+use octelium_nouns::{Draft, KEY};
 use tonic::Code;
 
-use self::models::{Models, Program};
+use self::models::Models;
 use super::{
     access, budget,
-    described::Rest,
     done::{Done, Product},
     field::Field,
+    guided::Guided,
     host,
     page::{DAY, Form, Step},
     picker::Source,
@@ -29,10 +29,6 @@ use crate::{
     words,
 };
 
-const REST: Rest = Rest {
-    noun: &octelium_nouns::KEY,
-    asked: "model service tool administer expire-in user group budget payer team without-roles",
-};
 const LIVES: [(&str, &str); 4] = [("7", "In 7 days"), ("30", "In 30 days"), ("90", "In 90 days"), ("365", "In a year")];
 /// With less time left, a rotation proposes a new expiry.
 const LEFT_SECONDS_MIN: i64 = 14 * DAY;
@@ -55,41 +51,34 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     field.choices.retain(|user| place.has(&user.value));
     let user = place.name(&form.add(field));
     let user = form.user_name("user", user).await;
+    let mut guided = Guided::new(&KEY);
+    guided.set("user", "user", [&user]);
     let field = access::groups_field("Groups of a new program").rare();
     let chosen = if known.is_empty() { access::add_groups(&mut form, &groups, field) } else { Vec::new() };
+    guided.set("group", "groups", &chosen);
 
     let [services, models] = [service, console.parameter("model")].map(|given| access::list(&given));
     let proposed = Lists { services: &services, models: &models, tools: &[] };
     let mut limits = scope::add_lists(&mut form, &place.team, &served, proposed).await;
     let days = form.add(Field::select("days", "Expires", LIVES).value("90"));
-    let total = form.add_dollars(
-        Field::text("total", "Budget in US dollars").hint("What the key may spend on models in each period."),
-    );
-    let every = form.add(budget::period());
-    let payer = match place.is_team() {
-        true => String::new(),
-        false => {
-            let field = Field::text("payer", "Paying Group").suggest(groups.iter().map(Object::name)).rare();
-            let field = field.searches(&[Source::Resources(Kind::Group)]);
-            form.add(field.hint("Which of its holder's Groups pays for its calls to models."))
-        }
-    };
-    let team = match place.is_team() || place.all.teams.is_empty() {
-        true => String::new(),
-        false => {
-            let field =
-                Field::text("only-team", "Only for the team").suggest(place.all.teams.iter().map(String::as_str));
-            form.add(
-                field
-                    .hint("One of its holder's teams. The key reaches only what that team does, and the team pays.")
-                    .rare(),
-            )
-        }
-    };
+    guided.set("expire-in", "days", console.field("expire-at").is_empty().then(|| format!("{days}d")));
+    let field = Field::text("total", "Budget in US dollars").hint("What the key may spend on models in each period.");
+    let total = form.add_dollars(field);
+    guided.set("budget", "total", budget::amount(&total, &form.add(budget::period())));
+
+    if !place.is_team() {
+        let field = Field::text("payer", "Paying Group").suggest(groups.iter().map(Object::name)).rare();
+        let field = field.searches(&[Source::Resources(Kind::Group)]);
+        guided.ask(&mut form, "payer", field.hint("Which of its holder's Groups pays for its calls to models."));
+    }
+    if !place.is_team() && !place.all.teams.is_empty() {
+        let field = Field::text("only-team", "Only for the team").suggest(place.all.teams.iter().map(String::as_str));
+        let hint = "One of its holder's teams. The key reaches only what that team does, and the team pays.";
+        guided.ask(&mut form, "team", field.hint(hint).rare());
+    }
     limits.may_administer = scope::add_roles(&mut form, false);
     let has_lists = !Lists::from(&limits).is_empty();
 
-    let mut grants = Vec::new();
     if user.is_empty() {
         if limits.services.is_empty() && !limits.tools.is_empty() {
             form.refuse("services", "choose the Services that have these tools");
@@ -100,49 +89,21 @@ pub(crate) async fn create(console: &Console) -> Outcome {
         if form.is_sent() && !has_access && !team_has_access(console, &place).await? {
             form.refuse("models", "choose a model or a Service, or else the key can call nothing");
         }
-
-        grants = compose::key::grants_for(&limits.services, &scope::services(&form, &limits.services).await);
-        let metadata = json!({ "name": name, "annotations": { (compose::KEY_USER): "true" } });
-        let program = json!({ "metadata": metadata, "spec": { "type": "WORKLOAD", "groups": chosen } });
-        form.create(Kind::User, &program, &[("spec.groups", "groups"), ("", "name")]);
     } else if !chosen.is_empty() {
         form.refuse("groups", "somebody who exists keeps their Groups, so choose none");
     }
-    let program = user.is_empty().then_some(Program { name: &name, groups: &chosen });
-    models::check(&mut form, "models", &limits.models, &limits.services, program).await;
+    models::check(&mut form, "models", &limits.models, &limits.services).await;
 
-    let (user, end) = (if user.is_empty() { name.clone() } else { user }, form.in_days(&days));
-    let mut spec = json!({
-        "type": "API_KEY", "user": user, "payer": payer, "expiresAt": end.to_string(),
-        "team": team, "grants": grants,
-    });
     if has_lists || console.logins.edition().keys_administer_by_scope() {
-        spec["scope"] = manifest::message_to_json(&limits);
+        scope::fill(&mut guided, &limits);
     } else {
         // Nodes that don't know scopes take this too.
-        spec["withoutRoles"] = json!(!limits.may_administer);
+        guided.set("without-roles", "roles", (!limits.may_administer).then_some(true));
     }
-    let paths = &[
-        ("spec.user", "user"),
-        ("scope.models", "models"),
-        ("scope.tools", "tools"),
-        ("scope.services", "services"),
-        ("spec.grants", "services"),
-        ("spec.payer", "payer"),
-        ("spec.team", "only-team"),
-        ("expiresAt", "days"),
-        ("", "name"),
-    ];
-    form.create(Kind::Credential, &json!({ "metadata": { "name": name }, "spec": spec }), paths);
-    if !total.is_empty() {
-        let spec = json!({ "for": { "key": name }, "every": every, "total": total, "warnAt": [budget::WARN_AT], "autoDelete": true });
-        form.create(
-            Kind::Budget,
-            &json!({ "metadata": { "name": name }, "spec": spec }),
-            &[("spec.total", "total"), ("", "name")],
-        );
-    }
-    REST.add(&mut form, &name).await;
+    guided.omit(&["model", "service", "tool", "administer", "without-roles", "payer", "team"]);
+    guided.advice = "under More options, give the key a holder or Group that may call it";
+    let paths = &[("spec.grants", "services"), ("expiresAt", "days"), ("", "name")];
+    guided.create(&mut form, Draft::new(&KEY, &name), paths).await;
     let applied = match form.submit().await? {
         Step::Show(page) => return Ok(page),
         Step::Applied(applied) => applied,
@@ -150,6 +111,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let (key, token) = token::first(console, &applied).await?;
     let key = Credential::try_from(key).unwrap_or_default();
     let end = key.spec.as_ref().and_then(|spec| spec.expires_at);
+    let user = if user.is_empty() { &name } else { &user };
     let sentence = format!(
         "the key `{name}` acts as `{user}`, and expires {}. {}",
         words::when(end.map(|at| at.seconds), console.now_unix()),

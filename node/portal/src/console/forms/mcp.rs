@@ -8,18 +8,18 @@ use octelium_api::{
     },
     name,
 };
-use serde_json::json;
+use octelium_nouns::SERVER;
 
 use super::{
     access, checks,
-    described::Rest,
     done::{Done, Product},
     field::{Control, Field},
+    guided::Guided,
     host::{self, Host},
     notifier::require_url,
     page::{Form, Paths, Step},
     place::Place,
-    secret::{Purpose, Token},
+    secret::{self, Purpose},
 };
 use crate::{
     console::{Console, Outcome, url},
@@ -27,20 +27,11 @@ use crate::{
 };
 
 const ENDPOINT: &str = "/mcp";
-const REST: Rest = Rest {
-    noun: &octelium_nouns::SERVER,
-    asked: "url secret secret-header personal tool forward-header allow-everyone",
-};
 const PATHS: Paths = &[
     ("metadata", "name"),
     ("upstream", "url"),
-    ("custom.header", "header"),
-    ("userToken", "personal"),
     ("mcp.auth", "key"),
     ("allow", "access"),
-    ("spec.authorization", "access"),
-    ("forwardHeaders", "headers"),
-    (".tools", "tools"),
     ("servers", "server"),
     ("dynamicConfig", "server"),
 ];
@@ -58,50 +49,45 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     if !name::is_plain(&server) {
         form.refuse("server", "use 2 to 40 lower-case letters, digits and hyphens");
     }
-    let hint = "Such as `https://mcp.example.com/mcp`. A stdio server gets one from `octeliumctl mcp serve`.";
-    let address = form.add(Field::text("url", "URL of the server").required().hint(hint));
-    require_url(&mut form, "url", &address);
-    let token = Token::add(&mut form);
-    let is_personal = place.team.is_empty() && asks_for_accounts(&mut form, console);
-    let host = Host::choose(&mut form, &place, &services, "tools", "tools").await;
-    let field = Field::text("tools", "Only these tools").rare();
-    let tools = access::list(&form.add(field.hint("The server's own names, such as `read_*`, separated by commas.")));
-    let field = Field::text("headers", "Callers' headers that it gets").rare();
-    let headers = access::list(
-        &form.add(field.hint("Separated by commas. By default none, as they may be meant for another server.")),
-    );
 
-    let short = words::service(&host.name);
-    let secret = token.store(
-        &mut form,
-        place.derived(&format!("{server}-{short}"), "token"),
-        &[("data", "key"), ("", "server")],
-    );
-    let mut config = json!({ "name": server, "upstream": { "url": address } });
-    match (is_personal, secret.is_empty()) {
-        (true, true) => config["mcp"]["auth"] = json!({ "userToken": {} }),
-        (true, false) => form.refuse("personal", "choose this or a token for everybody, not both"),
-        (false, false) => config["mcp"]["auth"] = token.auth(&secret),
-        (false, true) => {}
+    let mut guided = Guided::new(&SERVER);
+    guided.name_field = "server";
+    let hint = "Such as `https://mcp.example.com/mcp`. A stdio server gets one from `octeliumctl mcp serve`.";
+    let address = guided.ask(&mut form, "url", Field::text("url", "URL of the server").required().hint(hint));
+    require_url(&mut form, "url", &address);
+
+    let has_token = secret::add_token(&mut form, &mut guided);
+    let is_personal = place.team.is_empty() && asks_for_accounts(&mut form, console);
+    if is_personal && has_token {
+        form.refuse("personal", "choose this or a token for everybody, not both");
     }
-    let mcp = json!({ "endpoint": ENDPOINT, "servers": [host.part(json!({ "config": server, "tools": tools, "forwardHeaders": headers }))] });
-    let spec = json!({ "config": { "mcp": mcp }, "dynamicConfig": { "configs": [config] } });
-    host.write(&mut form, spec, &json!({ "match": format!("ctx.request.mcp.server == {}", json!(server)) }), PATHS);
-    REST.add(&mut form, &server).await;
+    guided.set("personal", "personal", is_personal.then_some(true));
+
+    let host = Host::choose(&mut form, &place, &services, "tools", "tools").await;
+    let hint = "The server's own names, such as `read_*`, separated by commas.";
+    let field = Field::text("tools", "Only these tools").hint(hint).rare();
+    guided.set("tool", "tools", access::list(&form.add(field)));
+    let hint = "Separated by commas. By default none, as they may be meant for another server.";
+    let field = Field::text("headers", "Callers' headers that it gets").hint(hint).rare();
+    guided.set("forward-header", "headers", access::list(&form.add(field)));
+
+    Box::pin(host.add(&mut form, guided, &server, PATHS, &[("data", "key"), ("", "server")])).await;
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
 
+    let short = words::service(&host.name);
+    let secret = form.secret_name();
     let mut next = vec![("Create a key", url("/console/new-key", &[("team", &place.team), ("service", short)]))];
     if !console.surroundings.is_borrowed {
         next.insert(0, ("Call a tool in the playground", url("/playground", &[("service", short)])));
     }
-    next.extend(Purpose::Server { service: &host.name, server: &server }.corrections(console, &secret).await);
+    next.extend(Purpose::Server { service: &host.name, server: &server }.corrections(console, secret).await);
     let endpoint = host.stored.and_then(block).map(|block| block.endpoint.as_str()).filter(|path| !path.is_empty());
     let hint = "Give it to an MCP client, with a key in the header `Authorization: Bearer KEY`.";
     let done = Done {
         product: Product::new("URL for MCP clients", host.origin(console) + endpoint.unwrap_or(ENDPOINT), hint),
-        check: Some(checks::tools_panel(console, &host.name, &server, &secret, true).await),
+        check: Some(checks::tools_panel(console, &host.name, &server, secret, true).await),
         next,
         yaml: None,
     };

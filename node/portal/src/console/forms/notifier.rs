@@ -1,59 +1,49 @@
 //! Adds a Notifier, whose URL is kept in a Secret.
 
 use octelium_api::Kind;
-use serde_json::json;
+use octelium_nouns::{Draft, NOTIFIER};
 use url::Url;
 
 use super::{
     checks,
-    described::Rest,
     done::Done,
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Step},
     place::Place,
     secret::Purpose,
 };
 use crate::console::{Console, Outcome};
 
-const REST: Rest = Rest { noun: &octelium_nouns::NOTIFIER, asked: "secret url format signing-secret" };
-
 pub(crate) async fn answer(console: &Console) -> Outcome {
     let place = Place::of(console, Kind::Notifier, "").await?;
     let lead = "A Notifier sends a message when something needs you, such as a budget near its limit or a failing provider, and another when it is over.";
     let mut form = Form::new(console, "Add a Notifier", "Add the Notifier", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name", "alerts")));
+
+    let mut guided = Guided::new(&NOTIFIER);
     let field = Field::new(Control::Secret, "url", "Webhook URL").required();
-    let address =
-        form.add(field.hint("Such as an incoming webhook of Slack. It is stored as a Secret, and never shown again."));
+    let hint = "Such as an incoming webhook of Slack. It is stored as a Secret, and never shown again.";
+    let address = guided.ask(&mut form, "secret", field.hint(hint));
+    require_url(&mut form, "url", &address);
     let formats = [
         ("", "Slack's for Slack, and otherwise JSON"),
         ("SLACK", "Slack's"),
         ("STANDARD", "JSON, as Standard Webhooks"),
     ];
-    let format = form.add(Field::select("format", "Format", formats));
+    guided.ask(&mut form, "format", Field::select("format", "Format", formats));
     let field = Field::new(Control::Secret, "signing", "Signing secret").rare();
-    let signing = form.add(field.hint("With it, the receiver can verify the header `webhook-signature`."));
-    require_url(&mut form, "url", &address);
+    let hint = "With it, the receiver can verify the header `webhook-signature`.";
+    guided.ask(&mut form, "signing-secret", field.hint(hint));
 
-    let secret = place.derived(&name, "webhook");
-    form.create_secret(&secret, &address, &[("data", "url"), ("", "name")]);
-    let mut webhook = json!({ "fromSecret": secret });
-    if !format.is_empty() {
-        webhook["format"] = json!(format);
-    }
-    if !signing.is_empty() {
-        let secret = place.derived(&name, "signing");
-        form.create_secret(&secret, &signing, &[("data", "signing"), ("", "name")]);
-        webhook["signingSecret"] = json!({ "fromSecret": secret });
-    }
+    guided.omit(&["url"]);
     let paths = &[("signingSecret", "signing"), ("spec.webhook", "url"), ("", "name")];
-    form.create(Kind::Notifier, &json!({ "metadata": { "name": name }, "spec": { "webhook": webhook } }), paths);
-    REST.add(&mut form, &name).await;
+    guided.create(&mut form, Draft::new(&NOTIFIER, &name), paths).await;
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
     let mut next = vec![("All notifications", "/console/notifications".to_owned())];
-    next.extend(Purpose::Notifier { name: &name }.corrections(console, &secret).await);
+    next.extend(Purpose::Notifier { name: &name }.corrections(console, form.secret_name()).await);
     let done = Done { check: Some(checks::notifier_panel(console, &name)), next, ..Done::default() };
     Ok(done.show(&form, "Notifier", &format!("the Notifier `{name}` is added")))
 }

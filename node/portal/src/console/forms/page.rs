@@ -8,7 +8,7 @@ use octelium_api::{
     manifest, name,
 };
 use octelium_nouns::{Noun, Write};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tonic::Code;
 
 use super::{
@@ -65,8 +65,8 @@ pub struct Form<'c> {
     is_refused: bool,
     /// The noun whose description gives it fields.
     pub noun: Option<&'static Noun>,
-    /// The names of those fields that the visitor has changed.
-    pub changed: Vec<&'static str>,
+    /// Those of its fields that the form writes, each with the name under which it is posted. A later entry wins.
+    pub posted_names: Vec<(&'static str, String)>,
     /// The side effects, which are shown once the server has accepted the changes.
     pub warnings: Vec<String>,
     /// The URL of *Cancel*.
@@ -130,7 +130,7 @@ impl<'c> Form<'c> {
             owned,
             is_refused: false,
             noun: None,
-            changed: Vec::new(),
+            posted_names: Vec::new(),
             warnings: Vec::new(),
             back: console.section.to_owned(),
             editor: String::new(),
@@ -339,11 +339,18 @@ impl<'c> Form<'c> {
         }
     }
 
+    /// The field from which a field of the noun has its values.
+    pub fn posted_name(&self, setting: &str) -> Option<&str> {
+        self.posted_names.iter().rfind(|(name, _)| *name == setting).map(|(_, posted)| posted.as_str())
+    }
+
     fn refuse_at(&mut self, paths: Paths, path: &str, message: &str) {
-        let described = self.noun.and_then(|noun| noun.field_at(path)).map(|field| field.name);
-        let listed = paths.iter().find(|(part, _)| path.contains(part)).map(|(_, field)| *field);
-        match described.filter(|field| self.changed.contains(field)).or(listed) {
-            Some(field) => self.refuse(field, message),
+        let described = self.noun.and_then(|noun| self.posted_name(noun.field_at(path)?.name));
+        let listed = paths.iter().find(|(part, _)| path.contains(part));
+        // A form may ask for one setting in several fields, which it lists by how their paths end.
+        let exact = listed.filter(|(part, _)| part.contains('.') && path.ends_with(part));
+        match exact.map(|(_, field)| *field).or(described).or(listed.map(|(_, field)| *field)).map(str::to_owned) {
+            Some(field) => self.refuse(&field, message),
             None if path.starts_with("spec") => self.refuse("", &format!("`{path}`: {message}")),
             None => self.refuse("", message),
         }
@@ -356,23 +363,6 @@ impl<'c> Form<'c> {
         }
         let read = manifest::from_json(kind, manifest);
         read.map_err(|errors| errors.iter().for_each(|error| self.refuse_at(paths, &error.path, &error.message))).ok()
-    }
-
-    /// Adds a resource whose name must be free.
-    pub fn create(&mut self, kind: Kind, manifest: &Value, paths: Paths) {
-        if let Some(object) = self.read(kind, manifest, paths) {
-            self.changes.push((apply::create(&object), paths));
-            self.objects.push(object);
-        }
-    }
-
-    /// Adds a Secret with the value of a field.
-    pub fn create_secret(&mut self, name: &str, value: &str, paths: Paths) {
-        self.create(
-            Kind::Secret,
-            &json!({ "metadata": { "name": name }, "spec": {}, "data": { "value": value } }),
-            paths,
-        );
     }
 
     /// Adds the change of a resource that must still have `version`.
@@ -402,15 +392,9 @@ impl<'c> Form<'c> {
         self.objects.iter().find(|object| object.kind() == kind)
     }
 
-    /// Writes this in place of the [pending](Self::pending) resource.
-    pub fn replace_pending(&mut self, wanted: Object) {
-        let kind = wanted.kind();
-        if let Some((change, _)) = self.changes.iter_mut().find(|(change, _)| change.kind == kind.name()) {
-            *change = apply::update(&wanted, &change.expected_version);
-        }
-        if let Some(object) = self.objects.iter_mut().find(|object| object.kind() == kind) {
-            *object = wanted;
-        }
+    /// The name of the first Secret that it writes; empty if there is none.
+    pub fn secret_name(&self) -> &str {
+        self.pending(Kind::Secret).map_or("", Object::name)
     }
 
     /// Adds a resource only to the YAML.

@@ -1,74 +1,55 @@
 //! Publishes an HTTP API or a web application as a Service.
 
 use octelium_api::{Kind, Object, a2a, name};
+use octelium_nouns::{Draft, SERVICE};
 use octelium_tokens::browser::origin_of;
-use serde_json::json;
 
 use super::{
     access,
-    described::Rest,
     done::{Done, Product},
     field::{Control, Field},
-    page::{Form, Step},
+    guided::Guided,
+    page::{Form, Paths, Step},
     place::Place,
-    secret::{Purpose, Token},
+    secret::{self, Purpose},
 };
 use crate::console::{Console, Outcome, url};
 
-const REST: Rest = Rest {
-    noun: &octelium_nouns::SERVICE,
-    asked: "upstream web mcp-server egress writable approve-writes allow-everyone secret secret-header openapi description",
-};
+const PATHS: Paths = &[
+    ("metadata", "name"),
+    ("data", "openapi"),
+    ("http.auth", "key"),
+    ("upstream", "url"),
+    ("openapi", "openapi"),
+    ("allow", "access"),
+    ("", "name"),
+];
 
 pub(crate) async fn answer(console: &Console) -> Outcome {
     let place = Place::of(console, Kind::Service, "").await?;
     let lead = "The API gets an address at the gateway, which checks every caller and records every request.";
     let mut form = Form::new(console, "Publish an API", "Publish", lead).at(&place);
     let name = place.name(&form.add(place.name_field("Name", "orders")));
-    let field = Field::text("url", "URL of the server").required();
-    let address =
-        form.add(field.hint("Where the gateway sends requests, such as `http://orders.internal:8000/api/v2`."));
+    let mut guided = Guided::new(&SERVICE);
+    let hint = "Where the gateway sends requests, such as `http://orders.internal:8000/api/v2`.";
+    guided.ask(&mut form, "upstream", Field::text("url", "URL of the server").required().hint(hint));
     let modes = [("", "An API, which programs call"), ("WEB", "A web application, which people open")];
     let mode = form.add(Field::select("mode", "What it is", modes));
-    let audience =
-        access::add_audience(&mut form, &place, false, "You can change this later, on the Service's page.").await;
-    let token = Token::add(&mut form);
-    let description = form.add(Field::text("description", "Description").hint("People see it in their portal.").rare());
-    let field = Field::new(Control::Document, "openapi", "OpenAPI document").rare();
-    let document = form
-        .add(field.hint("YAML or JSON. People then get documentation, and requests that don't fit it are refused."));
+    guided.set("web", "mode", (!mode.is_empty()).then_some(true));
 
-    let mut spec = json!({ "upstream": address });
-    if !mode.is_empty() {
-        spec["mode"] = json!(mode);
-    }
-    audience.admit_to_service(&mut spec);
-    let secret = token.store(&mut form, place.derived(&name, "token"), &[("data", "key"), ("", "name")]);
-    if !secret.is_empty() {
-        spec["config"]["http"]["auth"] = token.auth(&secret);
-    }
-    if !document.is_empty() {
-        let stored = place.derived(&name, "openapi");
-        let manifest = json!({ "metadata": { "name": stored }, "spec": {}, "data": { "value": document } });
-        form.create(Kind::Config, &manifest, &[("data", "openapi"), ("", "name")]);
-        spec["config"]["http"]["openapi"] = json!({ "fromConfig": stored });
-    }
-    let paths = &[
-        ("upstream", "url"),
-        ("custom.header", "header"),
-        ("http.auth", "key"),
-        ("openapi", "openapi"),
-        ("authorization", "access"),
-        ("allow", "access"),
-        ("description", "description"),
-        ("", "name"),
-    ];
-    form.create(
-        Kind::Service,
-        &json!({ "metadata": { "name": name, "description": description }, "spec": spec }),
-        paths,
-    );
-    REST.add(&mut form, &name).await;
+    let mut draft = Draft::new(&SERVICE, &name);
+    let hint = "You can change this later, on the Service's page.";
+    access::add_audience(&mut form, &place, false, hint).await.admit(&mut guided, &mut draft);
+    secret::add_token(&mut form, &mut guided);
+
+    let field = Field::text("description", "Description").hint("People see it in their portal.");
+    guided.ask(&mut form, "description", field.rare());
+    let field = Field::new(Control::Document, "openapi", "OpenAPI document").rare();
+    let hint = "YAML or JSON. People then get documentation, and requests that don't fit it are refused.";
+    guided.ask(&mut form, "openapi", field.hint(hint));
+
+    guided.omit(&["mcp-server", "egress", "writable", "approve-writes", "allow-everyone"]);
+    guided.create(&mut form, draft, PATHS).await;
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
@@ -83,7 +64,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
         next.push(("Add a route", url("/console/route", &[("service", &name)])));
     }
     next.push(("Show the Service", url("/console/services", &[("name", &name)])));
-    next.extend(Purpose::Api { service: &name }.corrections(console, &secret).await);
+    next.extend(Purpose::Api { service: &name }.corrections(console, form.secret_name()).await);
     let done = Done {
         product: Product::new(
             "Its URL",

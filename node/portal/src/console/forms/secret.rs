@@ -1,13 +1,14 @@
 //! Puts a token into a Secret. Replaces a key, token or URL that a form has put there, and checks it again.
 
 use octelium_api::{Kind, core::Secret, portable};
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::Code;
 
 use super::{
     checks,
     done::Done,
     field::{Control, Field},
+    guided::Guided,
     notifier,
     page::{Form, Paths, Step},
 };
@@ -15,42 +16,19 @@ use crate::console::{Console, Outcome, api::Failure, apply, editor, owner::Owner
 
 const PATHS: Paths = &[("data", "value")];
 
-/// The credential for an upstream, as it was entered.
-pub(super) struct Token {
-    value: String,
-    header: String,
-}
+/// Adds the fields `key` and `header`, for an upstream's credential. Returns whether one was entered.
+pub(super) fn add_token(form: &mut Form<'_>, guided: &mut Guided) -> bool {
+    let field = Field::new(Control::Secret, "key", "Token for the server");
+    let hint = "The gateway adds it to each request. It is stored as a Secret, which callers never see.";
+    let token = guided.ask(form, "secret", field.hint(hint));
 
-impl Token {
-    /// Adds the fields `key` and `header`.
-    pub fn add(form: &mut Form<'_>) -> Self {
-        let field = Field::new(Control::Secret, "key", "Token for the server");
-        let value = form
-            .add(field.hint("The gateway adds it to each request. It is stored as a Secret, which callers never see."));
-        let field = Field::text("header", "Header for the token").rare();
-        let header =
-            form.add(field.hint("Such as `X-Api-Key`. By default, it is sent as `Authorization: Bearer TOKEN`."));
-        if value.is_empty() && !header.is_empty() {
-            form.refuse("key", "fill this in, or leave its header empty");
-        }
-        Self { value, header }
+    let field = Field::text("header", "Header for the token").rare();
+    let hint = "Such as `X-Api-Key`. By default, it is sent as `Authorization: Bearer TOKEN`.";
+    let header = guided.ask(form, "secret-header", field.hint(hint));
+    if token.is_empty() && !header.is_empty() {
+        form.refuse("key", "fill this in, or leave its header empty");
     }
-
-    /// Adds its Secret, and returns that name; an empty one if there is no token.
-    pub fn store(&self, form: &mut Form<'_>, secret: String, paths: Paths) -> String {
-        if self.value.is_empty() {
-            return String::new();
-        }
-        form.create_secret(&secret, &self.value, paths);
-        secret
-    }
-
-    pub fn auth(&self, secret: &str) -> Value {
-        match self.header.is_empty() {
-            true => json!({ "bearer": { "fromSecret": secret } }),
-            false => json!({ "custom": { "header": self.header, "value": { "fromSecret": secret } } }),
-        }
-    }
+    !token.is_empty()
 }
 
 /// What a Secret is for.

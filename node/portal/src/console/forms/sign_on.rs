@@ -1,27 +1,21 @@
 //! Sets up single sign-on, or with the parameter `name` changes it. Other providers and log-in by passkey stay as they are.
 
-use octelium_api::{
-    Kind, Object,
-    compose::{Issuer, SignOn},
-    login, manifest, portable,
-};
+use octelium_api::{Kind, Object, core::IdentityProvider, login, manifest};
+use octelium_nouns::{Draft, IDENTITY_PROVIDER, OPEN_ISSUERS, sign_on_template};
 use octelium_tokens::browser::derive;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::{
-    access, checks,
-    described::Rest,
-    edit,
+    access, checks, edit,
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Paths, Step},
     place::{Link, Place},
 };
 use crate::console::{Console, Outcome, api::Failure, text, url};
 
 const GOOGLE: &str = "https://accounts.google.com";
-/// Anybody can open an account at these.
-const OPEN_ISSUERS: [&str; 3] = [GOOGLE, login::GITHUB, "https://gitlab.com"];
 const ADDRESS_ENDS_WITH: &str =
     "ctx.assertionMap.email_verified == true && ctx.assertionMap.email.lowerAscii().endsWith(";
 const RULES_MAX: usize = 200;
@@ -44,31 +38,21 @@ const TYPES: [(&str, &str, &str); 4] = [
         "At the provider, create a confidential client for a web application, with this redirect URI.",
     ),
 ];
-const REST: Rest =
-    Rest { noun: &octelium_nouns::IDENTITY_PROVIDER, asked: "google entra github issuer admit client-id secret group" };
-const PATHS: Paths = &[
-    ("metadata", "name"),
-    ("displayName", "label"),
-    ("issuerURL", "issuer"),
-    ("github.url", "issuer"),
-    ("clientID", "client"),
-    ("clientSecret", "secret"),
-    ("scopes", "scopes"),
-    ("trustedEmailDomains", "domain"),
-    ("admission", "admit"),
-    ("createUsers", "newcomers"),
-    ("groupRules", "from"),
-    ("tls", "ca"),
-];
+/// The noun's fields that only some providers have a question for.
+const OWN_FIELDS: [&str; 9] =
+    ["google", "entra", "github", "issuer", "github-url", "admit", "secret", "scope", "group"];
+const PATHS: Paths =
+    &[("metadata", "name"), ("clientSecret", "secret"), ("admission", "admit"), ("groupRules", "from"), ("tls", "ca")];
 
 pub(crate) async fn answer(console: &Console) -> Outcome {
     let name = console.parameter("name");
-    let (mut form, wanted) = if name.is_empty() { create(console).await? } else { change(console, &name).await? };
+    let mut form = if name.is_empty() { create(console).await? } else { change(console, &name).await? };
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
+    let wanted = form.pending(Kind::IdentityProvider);
     let wanted = wanted.ok_or_else(|| Failure::new(Code::Internal, "the form has made no IdentityProvider"))?;
-    let done = checks::sign_on_page(console, &wanted, true).await;
+    let done = checks::sign_on_page(console, wanted, true).await;
     Ok(done.show(&form, "Single sign-on", &format!("the provider `{}` is saved", wanted.name())))
 }
 
@@ -113,6 +97,10 @@ fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+fn strings(value: &Value) -> Vec<&str> {
+    value.as_array().into_iter().flatten().map(string).collect()
+}
+
 fn items(value: &Value) -> Vec<Value> {
     value.as_array().cloned().unwrap_or_default()
 }
@@ -130,7 +118,7 @@ fn issuer(spec: &Value) -> String {
     }
 }
 
-async fn create(console: &Console) -> Result<(Form<'_>, Option<Object>), Failure> {
+async fn create(console: &Console) -> Result<Form<'_>, Failure> {
     console.require_write("create", Kind::IdentityProvider, "").await?;
     let chosen = console.parameter("type");
     let (kind, _, registration) = TYPES.into_iter().find(|(kind, ..)| *kind == chosen).unwrap_or(TYPES[0]);
@@ -142,12 +130,16 @@ async fn create(console: &Console) -> Result<(Form<'_>, Option<Object>), Failure
     let lead = "The log-in page gets a button for your provider, and keeps its other ways to log in. Once a person has used it, their own passkey is only a second factor.";
     let mut form = Form::new(console, "Set up single sign-on", "Add and check", lead).among("Provider", links.into());
     form.add(Field::new(Control::ReadOnly, "callback", "Callback URL").value(&callback(console)).hint(registration));
-    let (tenant, domain);
+
+    let mut guided = Guided::new(&IDENTITY_PROVIDER);
     let provider = match kind {
-        "google" => Issuer::Google { domain: "" },
-        "github" => Issuer::GitHub { organization: "" },
+        "google" | "github" => {
+            // This only chooses the provider. `admit` replaces the condition that it yields.
+            guided.set(kind, "admitted", ["none"]);
+            kind
+        }
         "microsoft" => {
-            tenant = form.add(Field::text("tenant", "Directory (tenant) ID").required());
+            let tenant = guided.ask(&mut form, "entra", Field::text("tenant", "Directory (tenant) ID").required());
             if tenant.len() != 36 || !tenant.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-') {
                 form.refuse(
                     "tenant",
@@ -155,33 +147,30 @@ async fn create(console: &Console) -> Result<(Form<'_>, Option<Object>), Failure
                 );
             }
             let field = Field::text("domain", "Domain of your email addresses").required();
-            domain = form.add(field.hint("Such as `example.com`. Only these addresses identify a User."));
-            Issuer::Entra { tenant: &tenant, domain: &domain }
+            let domain = form.add(field.hint("Such as `example.com`. Only these addresses identify a User."));
+            guided.begin("email-domain", "domain", [domain]);
+            "entra"
         }
-        _ => Issuer::Oidc { url: "" },
+        _ => "issuer",
     };
     let field = Place::default().name_field("Name", "company").value(if kind == "oidc" { "company" } else { kind });
     let name = form.add(field.rare());
-    let secret = Place::default().derived(&name, "sso");
-    let mut spec = SignOn { kind: provider, client_id: "", secret: &secret, groups: &[] }.spec();
-    add_client(&mut form, &mut spec, matches!(kind, "github" | "oidc"));
-    let field = Field::new(Control::Secret, "secret", "Client secret").required();
-    let value = form.add(field.hint("It is stored as a Secret, and never shown again."));
-    add_admission(&mut form, &mut spec, false);
-    add_group_rules(&mut form, &mut spec).await;
 
-    form.create_secret(&secret, &value, &[("data", "secret"), ("", "name")]);
-    let manifest = json!({ "metadata": { "name": name }, "spec": spec });
-    form.create(Kind::IdentityProvider, &manifest, PATHS);
-    REST.add(&mut form, &name).await;
-    let wanted = form.read(Kind::IdentityProvider, &manifest, PATHS);
-    Ok((form, wanted))
+    let defaults = sign_on_template(provider, "");
+    let issuer = add_client(&mut form, &mut guided, &defaults, matches!(kind, "github" | "oidc"));
+    let field = Field::new(Control::Secret, "secret", "Client secret").required();
+    guided.ask(&mut form, "secret", field.hint("It is stored as a Secret, and never shown again."));
+    add_admission(&mut form, &mut guided, &defaults, &issuer, false);
+    add_group(&mut form, &mut guided, &defaults, &issuer, Vec::new()).await;
+
+    guided.omit(&OWN_FIELDS);
+    guided.create(&mut form, Draft::new(&IDENTITY_PROVIDER, &name), PATHS).await;
+    Ok(form)
 }
 
-async fn change<'c>(console: &'c Console, name: &str) -> Result<(Form<'c>, Option<Object>), Failure> {
+async fn change<'c>(console: &'c Console, name: &str) -> Result<Form<'c>, Failure> {
     let stored = console.get_to_update(Kind::IdentityProvider, name).await?;
-    let mut manifest = manifest::to_json(&portable::object(&stored));
-    let (before, spec) = (manifest["spec"].clone(), &mut manifest["spec"]);
+    let spec = &manifest::to_json(&stored)["spec"];
     if issuer(spec).is_empty() {
         return Err(Failure::new(
             Code::InvalidArgument,
@@ -192,9 +181,16 @@ async fn change<'c>(console: &'c Console, name: &str) -> Result<(Form<'c>, Optio
         "These are the settings of `{name}`. Another URL ends all its log-ins, and narrower rules end some at their next recheck."
     );
     let (mut form, version) = Form::editing(console, "Change single sign-on", &lead, &stored);
-    add_client(&mut form, spec, true);
-    add_admission(&mut form, spec, true);
-    add_group_rules(&mut form, spec).await;
+    let mut guided = Guided::new(&IDENTITY_PROVIDER);
+    let new_issuer = add_client(&mut form, &mut guided, spec, true);
+    add_admission(&mut form, &mut guided, spec, &new_issuer, true);
+    let draft = Draft::open(&IDENTITY_PROVIDER, &without_chosen_rules(&mut form, &stored, spec));
+    let groups = IDENTITY_PROVIDER.field("group").and_then(|field| draft.get(field)).unwrap_or_default();
+    add_group(&mut form, &mut guided, spec, &new_issuer, groups).await;
+
+    guided.omit(&OWN_FIELDS);
+    guided.add_others(&mut form, draft.clone()).await;
+    guided.update(&mut form, draft, &stored, &version, PATHS).await;
 
     let block = members(spec).0;
     let secret = string(&spec[block]["clientSecret"]["fromSecret"]);
@@ -207,7 +203,8 @@ async fn change<'c>(console: &'c Console, name: &str) -> Result<(Form<'c>, Optio
         json!([issuer(spec), spec[block]["clientID"], items(&spec[block]["scopes"]), spec["admission"], spec["tls"]])
     };
     let takes_groups = !console.field("remove").is_empty();
-    if (takes_groups || login_of(spec) != login_of(&before)) && is_visitors(console, name).await {
+    let wanted = form.pending(Kind::IdentityProvider).map(manifest::to_json).unwrap_or_default();
+    if (takes_groups || login_of(spec) != login_of(&wanted["spec"])) && is_visitors(console, name).await {
         let field = Field::new(Control::Checkboxes, "confirm", "Your own log-in");
         if form.add_boxes(field.choices([("yes", "I have another way to administer the cluster")])).is_empty() {
             form.refuse(
@@ -216,11 +213,8 @@ async fn change<'c>(console: &'c Console, name: &str) -> Result<(Form<'c>, Optio
             );
         }
     }
-    let wanted = form.read(Kind::IdentityProvider, &manifest, PATHS);
-    form.update(&stored, wanted.clone().unwrap_or_else(|| portable::object(&stored)), &version, PATHS);
-    REST.add_stored(&mut form, &stored).await;
     edit::add_links(&mut form, &stored).await;
-    Ok((form, wanted))
+    Ok(form)
 }
 
 /// Whether the visitor may depend on this provider.
@@ -231,36 +225,44 @@ async fn is_visitors(console: &Console, provider: &str) -> bool {
     }
 }
 
-fn add_client(form: &mut Form<'_>, spec: &mut Value, asks_url: bool) {
+/// Adds the fields that show `spec`, and returns the issuer as it will be.
+fn add_client(form: &mut Form<'_>, guided: &mut Guided, spec: &Value, asks_url: bool) -> String {
     let (block, member) = members(spec);
-    let mut edit = |value: &mut Value, field: Field| *value = form.add(field.value(string(value))).into();
-    if asks_url {
-        let field = match block {
-            "github" => Field::text("issuer", "URL of a GitHub Enterprise Server").rare(),
-            _ => Field::text("issuer", "Issuer URL").required().hint("Such as `https://sso.example.org/realms/corp`."),
-        };
-        edit(&mut spec[block][member], field);
+    let mut url = string(&spec[block][member]).to_owned();
+    if asks_url && block == "github" {
+        url = guided.ask(
+            form,
+            "github-url",
+            Field::text("issuer", "URL of a GitHub Enterprise Server").rare().value(&url),
+        );
+    } else if asks_url {
+        let field =
+            Field::text("issuer", "Issuer URL").required().hint("Such as `https://sso.example.org/realms/corp`.");
+        url = guided.ask(form, "issuer", field.value(&url));
     }
-    edit(&mut spec[block]["clientID"], Field::text("client", "Client ID").required());
-    edit(&mut spec["displayName"], Field::text("label", "Name on the log-in page").rare());
+    guided.ask(
+        form,
+        "client-id",
+        Field::text("client", "Client ID").required().value(string(&spec[block]["clientID"])),
+    );
+    let field = Field::text("label", "Name on the log-in page").rare();
+    guided.ask(form, "display-name", field.value(string(&spec["displayName"])));
+
     if block == "oidc" {
-        let current = Vec::from_iter(items(&spec[block]["scopes"]).iter().map(string)).join(" ");
         let field =
             Field::text("scopes", "Scopes").hint("By default `profile email`. Some providers also need `groups`.");
-        spec[block]["scopes"] = form.add(field.value(&current).rare()).split_whitespace().collect();
+        let typed = form.add(field.value(&strings(&spec[block]["scopes"]).join(" ")).rare());
+        guided.replace("scope", "scopes", typed.split_whitespace());
     }
     let field = Field::new(Control::Document, "ca", "Certificate of a private CA").rare();
     let authority = form.add(field.hint("As PEM, if the provider's certificate isn't publicly trusted."));
-    if !authority.is_empty() {
-        let mut all = items(&spec["tls"]["trustedCAs"]);
-        access::extend(&mut all, vec![authority.into()]);
-        spec["tls"]["trustedCAs"] = all.into();
-    }
+    guided.set("trusted-ca", "ca", strings(&spec["tls"]["trustedCAs"]).into_iter().chain([authority.as_str()]));
+    issuer(&json!({ block: { member: url } }))
 }
 
-fn add_admission(form: &mut Form<'_>, spec: &mut Value, is_stored: bool) {
+fn add_admission(form: &mut Form<'_>, guided: &mut Guided, spec: &Value, issuer: &str, is_stored: bool) {
     const GROUP: (&str, &str) = ("group", "The members of a group at the provider");
-    let (issuer, is_github) = (issuer(spec), members(spec).0 == "github");
+    let is_github = members(spec).0 == "github";
     let (mut choices, label, hint) = match () {
         () if is_github => (
             vec![("group", "The members of an organization or team")],
@@ -289,40 +291,43 @@ fn add_admission(form: &mut Form<'_>, spec: &mut Value, is_stored: bool) {
     let chosen = form.add(Field::select("admit", "Who may log in", choices).hint(&present));
     let typed = form.add(Field::text("admitted", label).conditional().hint(hint));
     let domain = typed.trim_start_matches('@').to_lowercase();
+    let usual = |provider, value: &str| string(&sign_on_template(provider, value)["admission"]["match"]).to_owned();
     // A text in JSON's quotes is a literal of CEL.
-    let matching = |condition: String| json!({ "match": condition });
-    let usual = |kind: Issuer<'_>| SignOn { kind, client_id: "", secret: "", groups: &[] }.spec()["admission"].take();
     match chosen.as_str() {
         "" => {}
-        "all" => spec["admission"] = json!({ "matchAny": true }),
+        "all" => guided.set("admit", "admit", ["all"]),
         _ if domain.is_empty() => form.refuse("admitted", "fill this in"),
-        "group" if is_github => spec["admission"] = usual(Issuer::GitHub { organization: &typed }),
-        "group" => spec["admission"] = matching(format!("{} in ctx.assertionMap.groups", json!(typed))),
+        "group" if is_github => guided.set("admit", "admit", [usual("github", &typed)]),
+        "group" => guided.set("admit", "admit", [format!("{} in ctx.assertionMap.groups", json!(typed))]),
         _ if !domain.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '.' | '-')) => {
             form.refuse("admitted", "write one domain, such as `example.com`")
         }
-        _ if issuer == GOOGLE => spec["admission"] = usual(Issuer::Google { domain: &domain }),
-        _ => {
-            let end = json!(format!("@{domain}"));
-            spec["admission"] = matching(format!("{ADDRESS_ENDS_WITH}{end})"));
-        }
+        _ if issuer == GOOGLE => guided.set("admit", "admit", [usual("google", &domain)]),
+        _ => guided.set("admit", "admit", [format!("{ADDRESS_ENDS_WITH}{})", json!(format!("@{domain}")))]),
     }
+
     let created = spec["createUsers"] == true;
     let choices = [("refuse", "Are refused"), ("create", "Get one at their first log-in")];
     let field = Field::select("newcomers", "Those without a User", choices)
         .hint("People who have one are recognized by their email address.");
     let creates = form.add(field.value(if created { "create" } else { "" })) == "create";
-    spec["createUsers"] = creates.into();
-    let is_changed = !chosen.is_empty() || !created;
-    if is_changed && creates && admits_all(spec) && OPEN_ISSUERS.contains(&issuer.as_str()) {
+    guided.omit(&["known-users"]);
+    if creates != created {
+        guided.replace("known-users", "newcomers", (!creates).then_some(true));
+    }
+    let opens = chosen == "all" || (chosen.is_empty() && !created && admits_all(spec));
+    if opens && creates && OPEN_ISSUERS.contains(&issuer) {
         form.refuse("admit", "anybody can open an account there; admit fewer, or refuse those without a User");
     }
 }
 
-async fn add_group_rules(form: &mut Form<'_>, spec: &mut Value) {
-    let groups = access::group_names(form.console).await;
-    let mut rules = items(&spec["groupRules"]);
-    if !rules.is_empty() {
+/// Adds the field `remove`. The noun can't name a rule that has a condition of its own, so its draft begins without the chosen ones.
+fn without_chosen_rules(form: &mut Form<'_>, stored: &Object, spec: &Value) -> Object {
+    let rules = items(&spec["groupRules"]);
+    let mut remaining = stored.clone();
+    if let Object::IdentityProvider(IdentityProvider { spec: Some(remaining), .. }) = &mut remaining
+        && !rules.is_empty()
+    {
         let id = |rule: &Value| derive("rule", rule.to_string().as_bytes());
         let label = |rule: &Value| {
             let source = match rule["from"].as_str() {
@@ -334,28 +339,32 @@ async fn add_group_rules(form: &mut Form<'_>, spec: &mut Value) {
         };
         let field = Field::new(Control::Checkboxes, "remove", "Stop giving these Groups");
         let removed = form.add_boxes(field.choices(rules.iter().take(RULES_MAX).map(|rule| (id(rule), label(rule)))));
-        rules.retain(|rule| !removed.contains(&id(rule)));
+        let mut stays = rules.iter().map(|rule| !removed.contains(&id(rule)));
+        remaining.group_rules.retain(|_| stays.next().unwrap_or(true));
     }
-    if !groups.is_empty() {
-        let choices = std::iter::once(("", "None")).chain(groups.iter().map(|it| (it.as_str(), it.as_str())));
-        let group =
-            form.add(Field::select("group", "Give them the Group", choices).hint("You can add more afterwards."));
-        // Google sends no groups.
-        let from = match issuer(spec) == GOOGLE {
-            true => String::new(),
-            false => form.add(Field::text("from", "Only if they are in this group at the provider")),
-        };
-        if !group.is_empty() {
-            let kind = if members(spec).0 == "github" {
-                Issuer::GitHub { organization: "" }
-            } else {
-                Issuer::Oidc { url: "" }
-            };
-            let added = SignOn { kind, client_id: "", secret: "", groups: &[(&group, &from)] }.spec();
-            access::extend(&mut rules, items(&added["groupRules"]));
-        } else if !from.is_empty() {
-            form.refuse("group", "choose the Group that they get");
-        }
+    remaining
+}
+
+/// Adds the fields for one more rule, after those in `rules`.
+async fn add_group(form: &mut Form<'_>, guided: &mut Guided, spec: &Value, issuer: &str, mut rules: Vec<String>) {
+    let groups = access::group_names(form.console).await;
+    if groups.is_empty() {
+        return;
     }
-    spec["groupRules"] = rules.into();
+    let choices = std::iter::once(("", "None")).chain(groups.iter().map(|it| (it.as_str(), it.as_str())));
+    let group = form.add(Field::select("group", "Give them the Group", choices).hint("You can add more afterwards."));
+    // Google sends no groups.
+    let from = match issuer == GOOGLE {
+        true => String::new(),
+        false => form.add(Field::text("from", "Only if they are in this group at the provider")),
+    };
+
+    rules.push(match (group.as_str(), from.as_str()) {
+        ("", "") => return,
+        ("", _) => return form.refuse("group", "choose the Group that they get"),
+        (_, "") => group,
+        _ if members(spec).0 == "github" => format!("{group}={}", from.to_lowercase()),
+        _ => format!("{group}={from}"),
+    });
+    guided.set("group", "from", rules);
 }

@@ -2,24 +2,18 @@
 
 use octelium_api::{
     Kind, Object,
-    core::{
-        Namespace,
-        namespace::spec::{
-            Team,
-            team::{Members, SharedService},
-        },
-    },
-    manifest, name, portable, team,
+    core::{Namespace, namespace::spec::Team},
+    name, portable, team,
 };
-use serde_json::json;
+use octelium_nouns::{Draft, TEAM};
 use tonic::Code;
 
 use super::{
     access::{self, extend},
     budget,
-    described::Rest,
     done::Done,
     field::{Control, Field},
+    guided::Guided,
     page::{Form, Paths, Step},
     picker::Source,
     place::Place,
@@ -33,68 +27,39 @@ const SERVICES_MAX: u32 = 100;
 /// The fields of `spec.team`, and their labels.
 const ROLES: [(&str, &str); 3] = [("members", "Member"), ("owners", "Owner"), ("viewers", "Viewer")];
 pub(super) const ROLES_HINT: &str = "A member uses what is shared with the team, which pays. An owner also manages its Services, keys and budgets. A viewer only looks.";
-const REST: Rest = Rest {
-    noun: &octelium_nouns::TEAM,
-    asked: "owner member member-group share upstream allow-people budget description",
-};
-const PATHS: Paths = &[
-    ("description", "description"),
-    ("metadata", "name"),
-    ("owners", "owners"),
-    ("members.users", "members"),
-    ("members.groups", "groups"),
-    ("sharedServices", "services"),
-    ("upstreams", "upstreams"),
-];
+const PATHS: Paths = &[("metadata", "name")];
 
 pub(crate) async fn create(console: &Console) -> Outcome {
     console.require_write("create", Kind::Namespace, "").await?;
     let lead = "A team's owners manage their own Services, keys and budgets. Its members use what you share with it, and the team pays.";
     let mut form = Form::new(console, "Create a team", "Create the team", lead);
     let name = form.add(Place::default().name_field("Name", "payments"));
-    let description = form.add(Field::text("description", "Description"));
-    let owners = form.add_users(access::users_field(console, "owners", "Owners").await, &[]).await;
-    let users = form.add_users(access::users_field(console, "members", "Members").await, &[]).await;
-    let offered = access::group_names(console).await;
-    let groups = form.add_choice(access::groups_field("Groups whose people are members"), offered, &[]);
-    let mut team = Team {
-        owners: Some(Members { groups: Vec::new(), users: owners }),
-        members: Some(Members { groups, users }),
-        ..Team::default()
-    };
-    drop_empty_roles(&mut team);
-    add_permissions(&mut form, &name, &mut team).await;
-    let mut total = String::new();
+    let mut guided = Guided::new(&TEAM);
+    guided.ask(&mut form, "description", Field::text("description", "Description"));
+    for (setting, posted, label) in [("owner", "owners", "Owners"), ("member", "members", "Members")] {
+        guided.set(setting, posted, form.add_users(access::users_field(console, posted, label).await, &[]).await);
+    }
+    let field = access::groups_field("Groups whose people are members");
+    guided.set("member-group", "groups", form.add_choice(field, access::group_names(console).await, &[]));
+    add_permissions(&mut form, &mut guided, &name, &Team::default()).await;
+
     if console.may_write("create", Kind::Budget, "").await {
-        total = form.add_dollars(
-            Field::text("total", "Budget in US dollars").hint("What the team may spend on models each month."),
-        );
+        let field = Field::text("total", "Budget in US dollars").hint("What the team may spend on models each month.");
+        guided.set("budget", "total", budget::amount(&form.add_dollars(field), "month"));
     }
-    let spec = json!({ "team": manifest::message_to_json(&team) });
-    form.create(
-        Kind::Namespace,
-        &json!({ "metadata": { "name": name, "description": description }, "spec": spec }),
-        PATHS,
-    );
-    if !total.is_empty() {
-        let spec = json!({ "for": { "team": name }, "every": "MONTH", "total": total, "warnAt": [budget::WARN_AT] });
-        form.create(
-            Kind::Budget,
-            &json!({ "metadata": { "name": name }, "spec": spec }),
-            &[("spec.total", "total"), ("", "name")],
-        );
-    }
-    REST.add(&mut form, &name).await;
+    guided.omit(&["budget"]);
+    guided.create(&mut form, Draft::new(&TEAM, &name), PATHS).await;
     finish(form, &name, &format!("the team `{name}` is created")).await
 }
 
 /// What the team at `?name=` may use.
 pub(crate) async fn settings(console: &Console) -> Outcome {
-    let (stored, mut team) = open(console).await?;
+    let (stored, team) = open(console).await?;
     let lead = format!("The team `{}` may use only what you permit.", stored.name());
     let (mut form, version) = Form::editing(console, "What it may use", &lead, &stored);
-    add_permissions(&mut form, stored.name(), &mut team).await;
-    form.update(&stored, with(&stored, team), &version, PATHS);
+    let mut guided = Guided::new(&TEAM);
+    add_permissions(&mut form, &mut guided, stored.name(), &team).await;
+    guided.update(&mut form, Draft::open(&TEAM, &stored), &stored, &version, PATHS).await;
     finish(form, stored.name(), &format!("the permissions of `{}` are changed", stored.name())).await
 }
 
@@ -143,7 +108,7 @@ fn drop_empty_roles(team: &mut Team) {
     }
 }
 
-async fn add_permissions(form: &mut Form<'_>, own: &str, team: &mut Team) {
+async fn add_permissions(form: &mut Form<'_>, guided: &mut Guided, own: &str, team: &Team) {
     let services = form.console.first(Kind::Service, SERVICES_MAX).await;
     let is_other =
         |service: &&str| name::suffix(service).is_some_and(|home| home != own && !name::is_reserved_namespace(home));
@@ -152,18 +117,16 @@ async fn add_permissions(form: &mut Form<'_>, own: &str, team: &mut Team) {
     let field = Field::text("services", "Services that it may call")
         .searches(&[Source::Resources(Kind::Service)])
         .hint("Its members and its own keys need no other rule there.");
-    // A share that stays keeps its models, tools and operations.
-    let share = |name: String| {
-        let kept = team.shared_services.iter().find(|it| words::service(&it.name) == words::service(&name));
-        kept.cloned().unwrap_or_else(|| SharedService { name, ..SharedService::default() })
-    };
-    team.shared_services = form.add_choice(field, offered, &current).into_iter().map(share).collect();
+    guided.replace("share", "services", form.add_choice(field, offered, &current));
+
+    let field = Field::text("upstreams", "Servers that its own Services may reach");
     let hint = "Such as `api.stripe.com`, `10.0.0.5:8080`, or `*` for the internet.";
-    team.upstreams =
-        form.add_list(Field::text("upstreams", "Servers that its own Services may reach").hint(hint), &team.upstreams);
+    guided.replace("upstream", "upstreams", form.add_list(field.hint(hint), &team.upstreams));
+
     let field =
         Field::new(Control::Checkboxes, "people", "Invitations").choices([("yes", "Its owners may invite people")]);
-    team.allow_people = !form.add_boxes(field.value(if team.allow_people { "yes" } else { "" })).is_empty();
+    let ticked = form.add_boxes(field.value(if team.allow_people { "yes" } else { "" }));
+    guided.replace("allow-people", "people", ticked.iter().map(|_| true));
 }
 
 async fn open(console: &Console) -> Result<(Object, Team), Failure> {

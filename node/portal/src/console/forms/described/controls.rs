@@ -52,7 +52,7 @@ impl Described<'_> {
             if matches!(setting.r#type, Type::Name(Kind::User)) {
                 entered = form.user_names(setting.name, entered, &stored).await;
             }
-            form.changed.push(setting.name);
+            form.posted_names.push((setting.name, setting.name.to_owned()));
             self.input.set(setting.name, entered);
         }
     }
@@ -108,7 +108,7 @@ impl Described<'_> {
 
         let content = form.add(field.conditional().rare_if(is_rare));
         if !content.is_empty() {
-            form.changed.push(setting.name);
+            form.posted_names.push((setting.name, setting.name.to_owned()));
             self.input.upload(setting.name, content.into_bytes());
         }
     }

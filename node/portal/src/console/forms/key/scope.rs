@@ -5,14 +5,12 @@ use octelium_api::{
     compose::key,
     core::{
         Credential,
-        credential::{
-            Spec,
-            spec::{Scope, Type},
-        },
+        credential::spec::{Scope, Type},
     },
     long_form, name, portable, scope,
     team::Team,
 };
+use octelium_nouns::{Draft, KEY};
 use tonic::Code;
 
 use super::models::Models;
@@ -22,6 +20,7 @@ use crate::console::{
     forms::{
         done::Done,
         field::{Control, Field},
+        guided::Guided,
         page::{Form, Step},
         picker::Source,
     },
@@ -77,6 +76,14 @@ pub(super) fn add_roles(form: &mut Form<'_>, current: bool) -> bool {
     form.add(field.hint("A key that only calls Services and models needs nothing.").rare_if(!current)) == "all"
 }
 
+/// Gives the key exactly this scope.
+pub(super) fn fill(guided: &mut Guided, scope: &Scope) {
+    guided.replace("model", "models", &scope.models);
+    guided.replace("service", "services", &scope.services);
+    guided.replace("tool", "tools", &scope.tools);
+    guided.replace("administer", "roles", scope.may_administer.then_some(true));
+}
+
 /// Those of these Services that the visitor may read. A form that isn't sent needs none.
 pub(super) async fn services(form: &Form<'_>, names: &[String]) -> Vec<Object> {
     let mut found = Vec::new();
@@ -99,24 +106,11 @@ pub(super) fn describe(console: &Console, key: &Credential) -> String {
     Vec::from_iter(sentences.into_iter().map(capitalized)).join(" ")
 }
 
-/// What a change does unasked. `old` are the lists that `written` stands for.
-fn side_effects(written: &Spec, old: scope::Lists<'_>, after: &Spec, has_own_user: bool) -> Vec<String> {
-    if key::lists(after).is_empty() {
-        let opened = after.grants.iter().filter(|grant| !old.is_empty() && !old.services.contains(grant));
-        return opened
-            .map(|grant| format!("the key can now call `{grant}` directly; edit its `grants` to end that"))
-            .collect();
-    }
-
-    let loss = "the key now reaches only the files, batches and conversations that it makes from now on";
-    Vec::from_iter((!has_own_user && key::lists(written).is_empty()).then(|| loss.to_owned()))
-}
-
 pub(crate) async fn change(console: &Console) -> Outcome {
     let name = console.parameter("name");
     let stored = console.get_to_update(Kind::Credential, &name).await?;
-    let mut wanted = Credential::try_from(portable::object(&stored)).unwrap_or_default();
-    let Some(written) = wanted.spec.as_ref().filter(|spec| spec.r#type() == Type::ApiKey) else {
+    let current = Credential::try_from(stored.clone()).unwrap_or_default();
+    let Some(written) = current.spec.as_ref().filter(|spec| spec.r#type() == Type::ApiKey) else {
         return Err(Failure::new(Code::InvalidArgument, format!("`{name}` isn't an API key")));
     };
     let edition = console.logins.edition();
@@ -124,7 +118,7 @@ pub(crate) async fn change(console: &Console) -> Outcome {
     let before = key::normalized(written, edition, has_own_user);
     let old = key::lists(&before);
 
-    let lead = format!("`{name}` keeps its secret value. {}", describe(console, &wanted));
+    let lead = format!("`{name}` keeps its secret value. {}", describe(console, &current));
     let (mut form, version) = Form::editing(console, "Change a key's scope", &lead, &stored);
     let team = name::suffix(&name).unwrap_or(&before.team);
     let mut new = add_lists(&mut form, team, &Models::read(console, team).await, old).await;
@@ -143,20 +137,19 @@ pub(crate) async fn change(console: &Console) -> Outcome {
         }
     }
 
-    let known = services(&form, &[old.services, &new.services].concat()).await;
-    let mut after =
-        Spec { without_roles: before.without_roles && !new.may_administer, scope: Some(new), ..before.clone() };
-    key::follow_services(&before, &mut after, has_own_user, &known);
-    let warnings = side_effects(written, old, &after, has_own_user);
-    wanted.spec = Some(after);
+    let mut guided = Guided::new(&KEY);
+    fill(&mut guided, &new);
+    let outcome = Box::pin(guided.outcome(&mut form, Draft::open(&KEY, &stored))).await;
+    let wanted = outcome.as_ref().map_or_else(|| portable::object(&stored), |outcome| outcome.own().clone());
+    // This form has its own boxes that confirm an emptied list.
+    let warnings = outcome.unwrap_or_default().warnings;
 
-    let sentence = describe(console, &wanted);
-    let paths = &[("models", "models"), ("tools", "tools"), ("services", "services"), ("grants", "services")];
-    form.update(&stored, wanted.into(), &version, paths);
+    let sentence = describe(console, &Credential::try_from(wanted.clone()).unwrap_or_default());
+    form.update(&stored, wanted, &version, &[("grants", "services")]);
     if let Step::Show(page) = form.submit().await? {
         return Ok(page);
     }
-    warnings.into_iter().for_each(|warning| console.warn(warning));
+    warnings.into_iter().for_each(|warning| console.warn(warning.message));
     let next = vec![("Show this key", url("/console/key", &[("name", &name)]))];
     Ok(Done { next, ..Done::default() }.show(&form, "Scope changed", &sentence))
 }
