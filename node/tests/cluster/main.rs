@@ -10,6 +10,7 @@ mod applications {
     mod advice;
     mod forms;
     mod ingress;
+    mod nouns;
     mod short;
 }
 mod approvals;

@@ -30,7 +30,7 @@ async fn save(browser: &Browser, page: &Page, changed: &[(&str, &str)]) -> Page 
     browser.submit(page, page.url.path(), &fields).await
 }
 
-async fn send(browser: &Browser, path: &str, changed: &[(&str, &str)]) -> Page {
+pub(super) async fn send(browser: &Browser, path: &str, changed: &[(&str, &str)]) -> Page {
     save(browser, &visit(browser, path).await, changed).await
 }
 
