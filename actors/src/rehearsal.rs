@@ -8,6 +8,7 @@ use octelium_http::Rejection;
 use octelium_policy::{OwnedRequest, Value};
 
 use crate::{
+    access::AccessDecision,
     router::{EffectiveConfig, Route, Routes},
     sessions::SessionEntry,
 };
@@ -49,6 +50,16 @@ pub struct Question {
     pub sample: SampleRequest,
     /// The Service whose tool makes the request, as `NAME.NAMESPACE`; empty if the caller sends it.
     pub mcp_service: String,
+    /// The number of the operation that such a tool stands for.
+    pub operation: usize,
+}
+
+/// A response that the gateway gives before any rule is asked, such as to a preflight.
+pub struct Answer {
+    /// What the request's record says of it.
+    pub decision: AccessDecision,
+    /// Its HTTP status.
+    pub status: u16,
 }
 
 /// What the request path makes of a request.
@@ -62,8 +73,10 @@ pub struct Seen {
     pub anonymous_variant: Option<Arc<Route>>,
     /// Why it doesn't get to gates and rules.
     pub refusal: Option<Rejection>,
-    /// Whether it is a preflight that the gateway answers.
-    pub is_preflight: bool,
+    /// Set if the gateway answers it itself.
+    pub answer: Option<Answer>,
+    /// The stages on its way that have effects, and so weren't run.
+    pub skipped: Vec<&'static str>,
     /// The configuration, unless the choice depends on what is unknown.
     pub config: Option<Arc<EffectiveConfig>>,
     /// Why it would go nowhere, if it were allowed.

@@ -329,7 +329,7 @@ fn the_layers_of_control_import_only_lower_ones() {
 /// The modules of `node/proxy/src`, lowest first. Those on one line may import each other.
 const PROXY_LAYERS: [&str; 6] = [
     "hex random route_context share tap",
-    "inbound identity decision upstream observe plugins guard grpc built_in exchange protocol respond response_guard shutdown",
+    "inbound identity decision upstream observe plugins guard grpc built_in entrance exchange protocol respond response_guard shutdown",
     "a2a",
     "llm",
     "mcp",
@@ -337,7 +337,7 @@ const PROXY_LAYERS: [&str; 6] = [
 ];
 
 /// The files and folders that may import a higher module.
-const PROXY_EXCEPTIONS: [(&str, &str); 8] = [
+const PROXY_EXCEPTIONS: [(&str, &str); 7] = [
     ("protocol", "a2a"),
     ("protocol", "llm"),
     ("protocol", "mcp"),
@@ -346,7 +346,6 @@ const PROXY_EXCEPTIONS: [(&str, &str); 8] = [
     ("llm/stages", "pipeline"),
     ("llm/voice/admit", "pipeline"),
     ("mcp/api", "pipeline"),
-    ("mcp/rehearsal", "rehearsal"),
 ];
 
 #[test]

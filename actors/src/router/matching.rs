@@ -286,8 +286,9 @@ impl Routes {
         let ports = self.ports.iter().filter(|port| port.port == request.port && port.is_tls == request.is_tls);
         let located = ports.filter_map(|port| {
             let found = self.site(port, request.host).ok()?.find(&search)?;
+            let redirects = found.route.redirects_to_https && !request.is_tls;
             let backend = match found.rule().backends.first().map(|backend| &backend.target) {
-                Some(Target::Service(name)) if found.route.check_route().is_ok() => {
+                Some(Target::Service(name)) if found.route.check_route().is_ok() && !redirects => {
                     self.backend(found.route, name).ok()
                 }
                 _ => None,

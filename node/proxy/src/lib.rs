@@ -8,6 +8,7 @@ pub mod built_in;
 pub mod console_call;
 pub mod decision;
 pub mod dependencies;
+mod entrance;
 pub mod exchange;
 pub mod grpc;
 mod guard;

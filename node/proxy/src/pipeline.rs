@@ -1,5 +1,8 @@
 //! One request, one straight line: the only place that knows the order of the stages. [`run`] has those of the request, and
 //! [`complete`] those of the response. For a prompt, the line goes on in `llm/stages.rs`.
+//!
+//! Whatever can change a decision, or refuse a request for what it is, belongs in [`arrive`], [`admit`] or [`judge`]. Every
+//! [`Entrance`] takes these, so `why` and the tests of policies agree with real requests.
 
 use std::{
     ops::ControlFlow::{self, Break, Continue},
@@ -17,7 +20,7 @@ use octelium_api::user::Approval;
 use octelium_http::{Body, Headers, Request, Response, memory::Pressure};
 use octelium_http1::{Handler, MalformedRequest, clock};
 use octelium_plugins::{Plugin, Selected};
-use octelium_policy::Reads;
+use octelium_policy::{Context, Reads, Unknown};
 use tokio::time::Instant;
 
 use super::{
@@ -30,7 +33,8 @@ use super::{
         destination::Transfer,
         in_flight, marks, openapi, shadow,
     },
-    exchange::{Exchange, Peer},
+    entrance::{Entrance, Means, Rehearsal},
+    exchange::{self, Exchange, Peer},
     identity::{browser, certificate, oauth, query_key, strip_credentials},
     inbound::{body, compress, cors, deadline::Deadline, egress, git, routed, shed},
     observe::{access_log::capture, symptoms},
@@ -43,6 +47,9 @@ use super::{
         response_edits,
     },
 };
+
+/// The stage that asks the leader for the caller's marks.
+const NEWEST_MARKS: &str = "the look-up of the newest marks";
 
 impl Handler for Connection {
     // The future of an `async fn` would hold the request twice, and copy it.
@@ -75,21 +82,16 @@ impl Handler for Connection {
 impl Connection {
     async fn answer(&self, mut pending: ResponseGuard, now: Now) -> Response {
         let routes = self.proxy.routes();
-        if self.peer.local_port.is_some() && routed::is_health_check(&pending.exchange().request, &routes) {
-            pending.exchange().outcome.is_unrecorded = true;
-            return Response::new(StatusCode::OK);
-        }
-        // At a Gateway's port the path chooses the Service, whose mode tells the protocol.
-        let found = self.peer.local_port.map(|_| {
-            let Proxy { token_verifier, random, forwarder, .. } = &*self.proxy;
-            let request = &mut pending.exchange().request;
-            let route = routed::find(request, &routes, token_verifier, Some(&forwarder.kubernetes), || random.next())?;
-            // Before anything of the route answers, also a preflight or a plugin.
-            certificate::route::admit(request, &self.peer, now.unix).map(|()| route)
-        });
-        let of_caller = protocol::begin(&mut pending.exchange().request, &routes);
+        let entrance = Entrance::Connection(&self.proxy);
+        let (found, of_caller) = match arrive(entrance, &mut pending.exchange().request, &self.peer, &routes, now) {
+            Continue(Arrival { found, deadline }) => (found, deadline),
+            Break(response) => {
+                pending.exchange().outcome.is_unrecorded = true;
+                return response;
+            }
+        };
         let deadline = Deadline::new(self.proxy.request_timeout, of_caller);
-        let result = match self.admit_request(pending.exchange()).and(found.transpose()) {
+        let result = match self.admit_request(pending.exchange()).and(found) {
             Err(rejection) => Err(rejection),
             Ok(found) => {
                 deadline.watch(pin!(run(&self.proxy, pending.exchange(), &routes, found, now, &deadline))).await
@@ -147,6 +149,34 @@ pub(crate) async fn of_portal(
         rejection: exchange.outcome.rejection.clone(),
     };
     (protocol::respond(pending, response, deadline), ending)
+}
+
+/// Takes a request that is never sent as far as it gets without an effect. Returns the gateway's own response, if it gives one
+/// before any rule is asked.
+pub(crate) async fn rehearse(
+    rehearsal: &Rehearsal<'_>,
+    exchange: &mut Exchange,
+) -> Result<Option<Response>, Rejection> {
+    let entrance = Entrance::Rehearsal(rehearsal);
+    let routes = &rehearsal.question.routes;
+    let now = Now::at(exchange.request.started);
+    let peer = exchange.request.peer.clone();
+    let found = match arrive(entrance, &mut exchange.request, &peer, routes, now) {
+        Continue(arrival) => arrival.found?,
+        Break(response) => return Ok(Some(response)),
+    };
+    let route = match admit(entrance, exchange, routes, found, now).await? {
+        Continue(route) => route,
+        Break(response) => return Ok(Some(response)),
+    };
+    judge(entrance, route, routes, exchange, now, None).await?;
+
+    // What `serve` would refuse, unless a plugin changes or answers it.
+    let config = exchange.outcome.config.clone().filter(|config| config.direct.is_none());
+    if let Some(config) = &config {
+        check_destination(rehearsal.means, route, routes, exchange, config)?;
+    }
+    protocol::foresee(exchange, route, config.as_deref()).map(|()| None)
 }
 
 /// Who reads a response.
@@ -293,7 +323,7 @@ async fn run(
     now: Now,
     deadline: &Deadline,
 ) -> Result<Response, Rejection> {
-    let route = match admit(proxy, exchange, routes, found, now).await? {
+    let route = match admit(Entrance::of(proxy, &exchange.request), exchange, routes, found, now).await? {
         Continue(route) => route,
         Break(response) => return Ok(response),
     };
@@ -324,51 +354,80 @@ async fn run_admitted(
     now: Now,
     deadline: &Deadline,
 ) -> Result<Response, Rejection> {
-    let RouteContext { proxy, route, .. } = cx;
     if Pressure::RefuseLarge.is_reached() {
         shed::request(&mut exchange.request)?;
     }
+    let selected =
+        judge(Entrance::of(cx.proxy, &exchange.request), cx.route, cx.routes, exchange, now, Some(deadline)).await?;
+    let config = exchange.outcome.config.clone().expect("`enforce` refuses a request without a configuration");
+    if exchange.request.approvals.is_some() {
+        return Box::pin(serve_if_approved(cx, exchange, &config, selected)).await;
+    }
+    // Before plugins, since a cache or a script may answer.
+    if exchange.outcome.marks.is_some() {
+        Box::pin(marks::commit(cx.proxy, exchange)).await?;
+    }
+    serve(cx, exchange, &config, (&config.plugins, selected)).await
+}
+
+/// Reads a request whose caller is known, decides it, and checks what is allowed. Returns the plugins that it passes.
+/// `deadline` gets the time limit of its configuration.
+async fn judge(
+    entrance: Entrance<'_>,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
+    exchange: &mut Exchange,
+    now: Now,
+    deadline: Option<&Deadline>,
+) -> Result<Vec<Selected>, Rejection> {
     // Only now: an unauthenticated caller can't make us buffer.
     let reads = in_flight::reads(exchange.session(), route);
     // For the Service's own expressions, by which a protocol may choose its configuration as it reads.
-    if reads.marks {
+    if reads.marks
+        && let Some(proxy) = entrance.for_effect(NEWEST_MARKS)
+    {
         Box::pin(marks::catch_up(proxy, exchange)).await?;
     }
-    protocol::read(cx, exchange, reads).await?;
+    protocol::read(entrance, route, routes, exchange, reads).await?;
     // After the body, which may hold what the caller has read since it sent the head.
-    if reads.marks && exchange.request.buffered.is_some() {
+    if reads.marks
+        && exchange.request.buffered.is_some()
+        && let Some(proxy) = entrance.for_effect(NEWEST_MARKS)
+    {
         Box::pin(marks::catch_up(proxy, exchange)).await?;
     }
-    if reads.mark_rules {
+    if reads.mark_rules
+        && let Some(proxy) = entrance.for_effect(NEWEST_MARKS)
+    {
         Box::pin(marks::prepare(proxy, exchange, route)).await?;
     }
-    // The body may have taken a while.
-    let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
-    let selected = enforce(cx, exchange, reads, now)?;
-    let Some(config) = exchange.outcome.config.clone() else {
-        return Err(Rejection::new(Code::UpstreamMissing, "no configuration applies"));
+
+    let selected = match entrance {
+        Entrance::Connection(proxy) | Entrance::Tool(proxy) | Entrance::Portal(proxy) => {
+            // The body may have taken a while.
+            let now = if reads.now && exchange.request.buffered.is_some() { Now::read() } else { now };
+            enforce(RouteContext { proxy, route, routes }, exchange, reads, now)?
+        }
+        Entrance::Rehearsal(rehearsal) => assume_allowed(rehearsal, exchange, route)?,
     };
-    if let Some(limit) = config.total_timeout {
-        deadline.replace(limit, exchange.request.started)?;
-    }
-    if config.body_bytes_max > 0 {
-        body::limit(&mut exchange.request, config.body_bytes_max)?;
+
+    // A rehearsal may not know its configuration.
+    if let Some(config) = &exchange.outcome.config {
+        if let (Some(limit), Some(deadline)) = (config.total_timeout, deadline) {
+            deadline.replace(limit, exchange.request.started)?;
+        }
+        if config.body_bytes_max > 0 {
+            body::limit(&mut exchange.request, config.body_bytes_max)?;
+        }
     }
     if reads.git_fetch || !route.egress.is_empty() {
         Box::pin(git::check_fetch(exchange, route)).await?;
     }
     // Before anybody is asked to approve it.
     if let Some(api) = &route.openapi {
-        Box::pin(openapi::validate(proxy, exchange, route, api)).await?;
+        Box::pin(openapi::validate(entrance, exchange, route, api)).await?;
     }
-    if exchange.request.approvals.is_some() {
-        return Box::pin(serve_if_approved(cx, exchange, &config, selected)).await;
-    }
-    // Before plugins, since a cache or a script may answer.
-    if reads.mark_rules {
-        Box::pin(marks::commit(proxy, exchange)).await?;
-    }
-    serve(cx, exchange, &config, (&config.plugins, selected)).await
+    Ok(selected)
 }
 
 /// Guards, asks, reserves, consumes and sends. So nobody is asked about what guards refuse, and no limit wastes an approval.
@@ -430,9 +489,45 @@ async fn enforce_approved(
     Ok((config, selected?))
 }
 
+/// What is known of a request before anything can refuse it.
+struct Arrival<'r> {
+    /// Its Service, if a Gateway's routes choose that.
+    found: Result<Option<&'r Arc<Route>>, Rejection>,
+    /// The deadline that its caller has set.
+    deadline: Option<Instant>,
+}
+
+/// Recognizes a request at its port, or answers a load balancer's check there. `connection` is its peer, even if that is a proxy.
+#[inline(always)]
+fn arrive<'r>(
+    entrance: Entrance<'_>,
+    request: &mut exchange::Request,
+    connection: &Rc<Peer>,
+    routes: &'r Routes,
+    now: Now,
+) -> ControlFlow<Response, Arrival<'r>> {
+    if connection.local_port.is_some() && routed::is_health_check(request, routes) {
+        return Break(Response::new(StatusCode::OK));
+    }
+    // At a Gateway's port the path chooses the Service, whose mode tells the protocol.
+    let found = connection.local_port.map(|_| {
+        let pods = entrance.proxy().map(|proxy| &*proxy.forwarder.kubernetes);
+        let random = || entrance.proxy().map_or(0, |proxy| proxy.random.next());
+        let route = routed::find(request, routes, entrance.means().verifier, pods, random)?;
+        // Before anything of the route answers, also a preflight or a plugin.
+        let admitted = certificate::route::admit(request, connection, now.unix);
+        match entrance {
+            Entrance::Connection(_) | Entrance::Tool(_) | Entrance::Portal(_) => admitted?,
+            Entrance::Rehearsal(rehearsal) => rehearsal.enter_routed(route, admitted)?,
+        }
+        Ok(route)
+    });
+    Continue(Arrival { found: found.transpose(), deadline: protocol::begin(request, routes) })
+}
+
 /// Finds the Service and the caller, or answers what needs neither a caller nor a decision.
 async fn admit<'r>(
-    proxy: &Rc<Proxy>,
+    entrance: Entrance<'r>,
     exchange: &mut Exchange,
     routes: &'r Arc<Routes>,
     found: Option<&'r Arc<Route>>,
@@ -443,11 +538,16 @@ async fn admit<'r>(
         None => {
             // Before anything reads it: policy and upstream see one path.
             exchange.request.canonicalize()?;
-            if exchange.request.peer.fixed_host().is_none() && proxy.built_in.serves(exchange, routes) {
-                exchange.charge()?;
-                return proxy.built_in.answer(proxy, exchange, routes, now).await.map(Break);
-            }
-            let route = routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?;
+            let route = match entrance {
+                Entrance::Connection(proxy) | Entrance::Tool(proxy) | Entrance::Portal(proxy) => {
+                    if exchange.request.peer.fixed_host().is_none() && proxy.built_in.serves(exchange, routes) {
+                        exchange.charge()?;
+                        return proxy.built_in.answer(proxy, exchange, routes, now).await.map(Break);
+                    }
+                    routes.route(exchange.request.service_host()).ok_or_else(|| exchange.request.unknown_host())?
+                }
+                Entrance::Rehearsal(rehearsal) => rehearsal.route(),
+            };
             exchange.request.route = Some(route.clone());
             // Before all that depends on whether callers log in.
             let route = anonymous::enter(&mut exchange.request, route, routes);
@@ -459,19 +559,19 @@ async fn admit<'r>(
     // Before a rule or a plugin can see the host.
     egress::choose(&mut exchange.request, route);
     // Before a redirect, a rule, a plugin or an upstream can see the query.
-    query_key::take(&mut exchange.request, &|key| proxy.token_verifier.is_ours(key, routes));
+    query_key::take(&mut exchange.request, &|key| entrance.means().verifier.is_ours(key, routes));
     if forward::is_loop(&exchange.request.headers, route) {
         return Err(Rejection::new(Code::LoopDetected, "the Service's upstream leads back to it"));
     }
     // Before anything asks for a credential.
     if route.redirects_to_https
-        && let Some(answer) = crate::inbound::redirect::to_https(proxy, exchange)
+        && let Some(answer) = crate::inbound::redirect::to_https(entrance.means().public_url, exchange)
     {
         return answer.map(Break);
     }
     // An OAuth client reads this document before it has a token, whatever `cors` says.
     if routes.offers_login
-        && let Some(answer) = oauth::metadata(proxy, exchange, route)
+        && let Some(answer) = oauth::metadata(entrance.means().public_url, exchange, route)
     {
         return answer.map(Break);
     }
@@ -482,16 +582,17 @@ async fn admit<'r>(
     }
     // Before plugins, which must not see a ticket.
     if routes.offers_login && browser::is_reserved(&exchange.request, route) {
-        return Box::pin(browser::serve(proxy, exchange, route, routes, now)).await.map(Break);
+        return Box::pin(browser::serve(entrance, exchange, route, routes, now)).await.map(Break);
     }
     // Before any rule: they may be about what the protocol reads in the path.
-    protocol::check(&proxy.token_verifier, &mut exchange.request, route, routes)?;
+    protocol::check(entrance.means().verifier, &mut exchange.request, route, routes)?;
     // Before all plugins, so that it holds whichever of them run.
     if let Some(subrequests) = &route.subrequests {
         plugins::external_authorization::remove_forged(exchange, subrequests)?;
     }
     // Plugins that need no caller run before the token is verified, which costs more.
     if !(route.pre_auth.is_empty() && route.pre_auth_shadows.is_empty())
+        && let Some(proxy) = entrance.for_effect("the plugins of phase PRE_AUTH")
         && let Some(response) =
             Box::pin(plugins::pre_auth(RouteContext { proxy, route, routes }, exchange, now)).await?
     {
@@ -502,23 +603,32 @@ async fn admit<'r>(
         return Ok(Break(response));
     }
     // Credential or tunnel → Session, asked of the view on every request. Nobody after this sees the credential.
-    if let Some(tool) = &exchange.request.tool {
-        exchange.caller = tool.caller_at(proxy, &exchange.request, route)?;
-    } else if let Some(caller) = exchange.request.portal_caller.clone() {
-        playground::identify(proxy, exchange, route, &caller, now)?;
-    } else {
-        match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-            Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {
-                Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
+    match entrance {
+        Entrance::Connection(proxy) => {
+            match authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
+                Err(rejection) if authorize::may_ask_again(exchange, routes, &rejection) => {
+                    Box::pin(authorize::identify_again(proxy, exchange, route, routes, rejection)).await?;
+                }
+                identified => identified?,
             }
-            identified => identified?,
         }
+        Entrance::Tool(proxy) => {
+            let tool = exchange.request.tool.as_ref().expect("the entrance was chosen by it");
+            exchange.caller = tool.caller_at(proxy, &exchange.request, route)?;
+        }
+        Entrance::Portal(proxy) => {
+            let caller = exchange.request.portal_caller.clone().expect("the entrance was chosen by it");
+            playground::identify(proxy, exchange, route, &caller, now)?;
+        }
+        Entrance::Rehearsal(rehearsal) => rehearsal.identify(exchange, route)?,
     }
     exchange.charge()?;
     // Only now, so that the record names the caller, and a stranger learns nothing of the list.
     route.check_egress(exchange.request.egress.as_deref())?;
     // From here on the guard ends the request when its caller loses access.
-    exchange.guard = Some(proxy.in_flight.enter(exchange, route));
+    if let Some(proxy) = entrance.for_effect("the count of requests in flight") {
+        exchange.guard = Some(proxy.in_flight.enter(exchange, route));
+    }
     Ok(Continue(route))
 }
 
@@ -576,7 +686,44 @@ fn enforce(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads, now: Now
     exchange.outcome.config = config;
     exchange.outcome.headers = headers?;
     compress::request(exchange);
-    selected
+    let selected = selected?;
+    if exchange.outcome.config.is_none() {
+        return Err(no_config());
+    }
+    Ok(selected)
+}
+
+/// Stands in for [`enforce`]. The control plane asks the rules, since a question may leave out what they read. For the same
+/// reason, the result of an expression counts only if it has read nothing unknown.
+#[cold]
+fn assume_allowed(
+    rehearsal: &Rehearsal<'_>,
+    exchange: &mut Exchange,
+    route: &Route,
+) -> Result<Vec<Selected>, Rejection> {
+    rehearsal.reach_rules(exchange);
+    let seen = rehearsal.seen.borrow();
+    let unknown = Unknown::new(seen.unknown.clone());
+    let session = exchange.caller.as_ref().map(|caller| &*caller.session);
+    let context = octelium_actors::context_of(route, session, Some(&seen.request), rehearsal.question.now_unix_nanos);
+    let claims = rehearsal.question.claims.as_ref().map_or(context.claims, |claims| Some(claims));
+    let context = Context { unknown: Some(&unknown), claims, ..context };
+
+    let chosen = configure::choose(route, &context, rehearsal.means.generated);
+    if !unknown.take_met().is_empty() {
+        return Ok(Vec::new());
+    }
+    let config = protocol::chosen(&exchange.request).unwrap_or(chosen)?.ok_or_else(no_config)?;
+    let config = exchange.outcome.config.insert(config);
+
+    let headers = header_rules::evaluate(config, &context);
+    let selected = headers.and_then(|_| plugins::select(&config.plugins, route, session, &context));
+    if unknown.take_met().is_empty() { selected } else { Ok(Vec::new()) }
+}
+
+#[cold]
+fn no_config() -> Rejection {
+    Rejection::new(Code::UpstreamMissing, "no configuration applies")
 }
 
 /// Gets the response to an allowed request: from one of the selected plugins, from the configuration, or from upstream.
@@ -600,17 +747,29 @@ pub(crate) async fn serve(
         None => {}
     }
     // After the plugins, which may change the path and the method.
-    if exchange.request.headers.contains_key("destination") {
-        let Proxy { token_verifier: verifier, generated_configs: generated, .. } = &**cx.proxy;
-        let transfer = Transfer { exchange, route, config, routes: cx.routes, verifier, generated };
-        exchange.outcome.destination = transfer.check()?;
-    }
+    check_destination(Means::of(cx.proxy), route, cx.routes, exchange, config)?;
     let reads = in_flight::reads(exchange.session(), route);
     protocol::send(cx, exchange, config, reads).await
 }
 
+/// Decides about the path to which a request copies or moves.
+#[inline(always)]
+fn check_destination(
+    Means { verifier, generated, .. }: Means<'_>,
+    route: &Arc<Route>,
+    routes: &Routes,
+    exchange: &mut Exchange,
+    config: &Arc<EffectiveConfig>,
+) -> Result<(), Rejection> {
+    if exchange.request.headers.contains_key("destination") {
+        let transfer = Transfer { exchange, route, config, routes, verifier, generated };
+        exchange.outcome.destination = transfer.check()?;
+    }
+    Ok(())
+}
+
 /// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.
-fn settled<'r>(request: &crate::exchange::Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
+fn settled<'r>(request: &exchange::Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
     let config = (route.access == Access::Anonymous).then(|| request.known_config(route))??;
     (config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none()).then_some(config)
 }

@@ -20,7 +20,10 @@ use std::{pin::pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use octelium_actors::router::{EffectiveConfig, Route, Routes};
+use octelium_actors::{
+    rehearsal::{Question, Seen},
+    router::{EffectiveConfig, Route, Routes},
+};
 use octelium_api::core::service::spec::Mode;
 use octelium_http::Response;
 use octelium_llm::Recognized;
@@ -30,6 +33,7 @@ use tokio::time::Instant;
 use crate::{
     Proxy, RouteContext, a2a,
     decision::{approval, openapi},
+    entrance::Entrance,
     exchange::{Exchange, Request},
     grpc,
     identity::authenticate::TokenVerifier,
@@ -178,21 +182,33 @@ pub(crate) fn upgrade_early(cx: RouteContext<'_>, exchange: &Exchange) -> Result
 }
 
 /// Reads as much of the body as rules need, and finds what else they see of the request.
-pub(crate) async fn read(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads) -> Result<(), Rejection> {
-    let RouteContext { proxy, route, routes } = cx;
+pub(crate) async fn read(
+    entrance: Entrance<'_>,
+    route: &Arc<Route>,
+    routes: &Arc<Routes>,
+    exchange: &mut Exchange,
+    reads: Reads,
+) -> Result<(), Rejection> {
     match &exchange.request.protocol {
         Protocol::Mcp(call) if let Some(service) = &route.mcp => {
             let call = call.clone();
             let reading = async {
-                mcp::admit::read(&call, Some(&**proxy), exchange, service, routes).await?;
+                mcp::admit::read(&call, entrance.proxy(), exchange, service, routes).await?;
                 mcp::begin(&call, exchange)?;
                 body::buffer(exchange, route, reads).await?;
-                mcp::target::find(cx, call, exchange, reads).await
+                match entrance {
+                    Entrance::Connection(proxy) | Entrance::Tool(proxy) | Entrance::Portal(proxy) => {
+                        mcp::target::find(RouteContext { proxy, route, routes }, call, exchange, reads).await
+                    }
+                    Entrance::Rehearsal(rehearsal) => {
+                        Box::pin(mcp::rehearsal::find(rehearsal, call, exchange, route, reads)).await
+                    }
+                }
             };
             Box::pin(reading).await
         }
         Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) | Protocol::A2a(_) => {
-            read_body(Some(proxy), exchange, route, reads).await
+            read_body(entrance.proxy(), exchange, route, reads).await
         }
     }
 }
@@ -233,6 +249,17 @@ pub(crate) async fn read_body(
     body::buffer(exchange, route, reads).await
 }
 
+/// Adds what a protocol knows to what a rehearsal has seen of its request.
+pub(crate) fn complete_rehearsal(request: &Request, question: &Question, seen: &mut Seen) {
+    match &request.protocol {
+        Protocol::Mcp(call) => mcp::rehearsal::finish(call, &question.sample.annotations, seen),
+        Protocol::Llm(call) if llm::admit::may_name_stored(call, request) => {
+            seen.skipped.push("the look-up of stored conversations and caches");
+        }
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::A2a(_) => {}
+    }
+}
+
 /// The configuration, if a route's backend has it or [`read`] had to choose it.
 #[inline]
 pub(crate) fn chosen(request: &Request) -> Option<Result<Option<Arc<EffectiveConfig>>, Rejection>> {
@@ -259,6 +286,23 @@ pub(crate) async fn review(
     }
 }
 
+/// What a rehearsal can tell of why [`send`] would refuse a request. `config` is `None` if that isn't known.
+pub(crate) fn foresee(exchange: &Exchange, route: &Route, config: Option<&EffectiveConfig>) -> Result<(), Rejection> {
+    let obstacle = match &exchange.request.protocol {
+        Protocol::Llm(call) => config.and_then(|config| llm::amend::obstacle(call, exchange, config.models.as_ref()?)),
+        Protocol::Mcp(call) => mcp::rehearsal::obstacle(call),
+        Protocol::Http => config.and_then(|config| check_plain(exchange, route, config).err()),
+        Protocol::Grpc(_) | Protocol::A2a(_) => None,
+    };
+    obstacle.map_or(Ok(()), Err)
+}
+
+/// Refuses a plain request that would reach a route of models or an MCP endpoint at its upstream.
+fn check_plain(exchange: &Exchange, route: &Route, config: &EffectiveConfig) -> Result<(), Rejection> {
+    config.models.iter().try_for_each(|models| llm::admit::check_plain(exchange, models))?;
+    route.mcp.iter().try_for_each(|service| mcp::admit::check_plain(exchange, service, config))
+}
+
 /// Gets the response from upstream. `config` is the configuration that was chosen.
 pub(crate) async fn send(
     cx: RouteContext<'_>,
@@ -282,8 +326,7 @@ pub(crate) async fn send(
             proxy.access_log.open_stream(exchange, &ResponseSummary::default())
         }
         Protocol::Http if route.llm.is_some() || route.mcp.is_some() => {
-            config.models.iter().try_for_each(|models| llm::admit::check_plain(exchange, models))?;
-            route.mcp.iter().try_for_each(|service| mcp::admit::check_plain(exchange, service, config))?;
+            check_plain(exchange, route, config)?;
             if route.llm.is_some() {
                 Box::pin(llm::stored::routes::open_plain(proxy, exchange, route)).await?;
             }

@@ -5,6 +5,7 @@ mod apis;
 mod calls;
 mod samples;
 mod short_forms;
+mod stages;
 
 use octelium_api::control::{ExplainDecisionRequest, Explanation, explanation::Verdict};
 use octelium_node::config::Settings;

@@ -20,6 +20,7 @@ use octelium_policy::{EvalError, OpenApiField, Reads, Value};
 use super::candidates;
 use crate::{
     Now, Proxy,
+    entrance::Entrance,
     exchange::{Caller, Exchange, Request, Target},
     identity::bearer,
     inbound::{body, readings},
@@ -41,14 +42,20 @@ pub(crate) struct Tool {
 }
 
 impl Tool {
-    /// The caller, who was authenticated at the tool's Service, if this one accepts it too.
-    pub fn caller_at(&self, proxy: &Proxy, request: &Request, route: &Route) -> Result<Option<Caller>, Rejection> {
+    /// Refuses a request that isn't for the tool's operation.
+    pub fn check_operation(&self, request: &Request) -> Result<(), Rejection> {
         if !request.protocol.follows_openapi() || request.operation != Some(self.operation) {
             return Err(Rejection::new(
                 Code::PathInvalid,
                 "the tool's arguments lead to something other than its operation",
             ));
         }
+        Ok(())
+    }
+
+    /// The caller, who was authenticated at the tool's Service, if this one accepts it too.
+    pub fn caller_at(&self, proxy: &Proxy, request: &Request, route: &Route) -> Result<Option<Caller>, Rejection> {
+        self.check_operation(request)?;
         if route.access != Access::Session {
             return Ok(None);
         }
@@ -126,19 +133,20 @@ fn with_head<T>(api: &Api, (path, query): (&str, Option<&str>), all: &Headers, l
 
 /// Checks an allowed request against the document. Others must not learn what that has.
 pub(crate) async fn validate(
-    proxy: &Proxy,
+    entrance: Entrance<'_>,
     exchange: &mut Exchange,
     route: &Arc<Route>,
     api: &Arc<Api>,
 ) -> Result<(), Rejection> {
-    match api.is_shadow {
-        true => Box::pin(survey::record(proxy, exchange, route, api)).await,
-        false => enforce(exchange, route, api).await,
+    if !api.is_shadow {
+        return enforce(exchange, route, api).await;
     }
+    let Some(proxy) = entrance.for_effect("the shadow check against the OpenAPI document") else { return Ok(()) };
+    Box::pin(survey::record(proxy, exchange, route, api)).await
 }
 
 /// The same without regard to `isShadow`.
-pub(crate) async fn enforce(exchange: &mut Exchange, route: &Route, api: &Arc<Api>) -> Result<(), Rejection> {
+async fn enforce(exchange: &mut Exchange, route: &Route, api: &Arc<Api>) -> Result<(), Rejection> {
     let request = &exchange.request;
     let Some(number) = request.operation else { return check_unknown(request, api) };
     let (operation, tolerance) = (&api.document.operations()[number], api.tolerance(number));

@@ -20,6 +20,7 @@ use crate::{
     Now, Proxy,
     built_in::Notice,
     decision::authorize,
+    entrance::Entrance,
     exchange::{Exchange, Request},
     inbound::{cors, readings},
     respond::{self, Code, Rejection},
@@ -154,9 +155,19 @@ pub(crate) fn reserved_name(request: &Request) -> Option<String> {
     name(path).or_else(|| readings::others(path, &request.target).iter().rev().find_map(|reading| name(&reading.path)))
 }
 
+/// What the gateway serves below `/.octelium/`.
+#[derive(PartialEq)]
+enum Endpoint {
+    Whoami,
+    Start,
+    Finish,
+    Authorize,
+    Logout,
+}
+
 /// Answers a request for a path below `/.octelium/`.
 pub(crate) async fn serve(
-    proxy: &Proxy,
+    entrance: Entrance<'_>,
     exchange: &mut Exchange,
     route: &Arc<Route>,
     routes: &Routes,
@@ -165,13 +176,22 @@ pub(crate) async fn serve(
     exchange.charge()?;
     let request = &exchange.request;
     let name = reserved_name(request).filter(|_| request.method == Method::GET);
-    let response = match (name.as_deref(), takes_cookies(request, route)) {
-        (Some("whoami"), _) => whoami(proxy, exchange, route, routes, now).await?,
-        (Some("start"), true) => handshake::start(proxy, exchange, routes)?,
-        (Some("finish"), true) => handshake::finish(proxy, exchange, route, routes, now).await?,
-        (Some("authorize"), true) if request.routed.is_none() => redirect(&oauth::authorization_url(proxy, request)),
-        (Some("logout"), true) => redirect(&format!("{}/logout", portal(proxy, routes))),
+    let endpoint = match (name.as_deref(), takes_cookies(request, route)) {
+        (Some("whoami"), _) => Endpoint::Whoami,
+        (Some("start"), true) => Endpoint::Start,
+        (Some("finish"), true) => Endpoint::Finish,
+        (Some("authorize"), true) if request.routed.is_none() => Endpoint::Authorize,
+        (Some("logout"), true) => Endpoint::Logout,
         _ => return Err(Rejection::new(Code::NotFound, "the gateway keeps /.octelium/ for itself")),
+    };
+    let proxy = if endpoint == Endpoint::Whoami { None } else { entrance.for_effect("the log-in") };
+    let response = match (endpoint, proxy) {
+        (Endpoint::Whoami, _) => whoami(entrance, exchange, route, routes, now).await?,
+        (Endpoint::Start, Some(proxy)) => handshake::start(proxy, exchange, routes)?,
+        (Endpoint::Finish, Some(proxy)) => handshake::finish(proxy, exchange, route, routes, now).await?,
+        (Endpoint::Authorize, Some(proxy)) => redirect(&oauth::authorization_url(proxy, request)),
+        (Endpoint::Logout, Some(proxy)) => redirect(&format!("{}/logout", portal(proxy, routes))),
+        (_, None) => Response::new(StatusCode::SEE_OTHER),
     };
     exchange.outcome.decision = Some(ANONYMOUS);
     Ok(response)
@@ -179,21 +199,26 @@ pub(crate) async fn serve(
 
 /// The claims of the identity token, for a page's script.
 async fn whoami(
-    proxy: &Proxy,
+    entrance: Entrance<'_>,
     exchange: &mut Exchange,
     route: &Route,
     routes: &Routes,
     now: Now,
 ) -> Result<Response, Rejection> {
-    if let Err(rejection) = authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
-        authorize::identify_again(proxy, exchange, route, routes, rejection).await?;
+    match entrance {
+        Entrance::Connection(proxy) | Entrance::Tool(proxy) | Entrance::Portal(proxy) => {
+            if let Err(rejection) = authorize::identify(proxy, exchange, route.access, routes, &proxy.view_age, now) {
+                authorize::identify_again(proxy, exchange, route, routes, rejection).await?;
+            }
+        }
+        Entrance::Rehearsal(rehearsal) => rehearsal.identify(exchange, route)?,
     }
     let session = exchange.session().cloned().ok_or_else(|| Rejection::new(Code::Unauthenticated, "no Session"))?;
     if let Some(gate) = gate::closed_for_request(&session, route.is_public, &route.reference.name, None) {
         authorize::enforce(exchange, AccessDecision { is_allowed: false, reason: Reason::Gate(gate) })?;
     }
     let block = route.config.as_ref().and_then(|config| config.headers.as_ref()?.identity_token.as_deref());
-    let claims = identity_token::claims(&session, block, route, routes, &proxy.public_url, now.unix);
+    let claims = identity_token::claims(&session, block, route, routes, entrance.means().public_url, now.unix);
     let mut response = Response::new(StatusCode::OK);
     response.headers.append(&header::CONTENT_TYPE, &HeaderValue::from_static("application/json"));
     response.headers.append(&header::CACHE_CONTROL, &HeaderValue::from_static("no-store"));

@@ -41,18 +41,22 @@ pub fn preflight() -> Response {
 
 /// Answers a request for a metadata document, or its preflight.
 #[inline]
-pub(crate) fn metadata(proxy: &Proxy, exchange: &mut Exchange, route: &Route) -> Option<Result<Response, Rejection>> {
+pub(crate) fn metadata(
+    public_url: &str,
+    exchange: &mut Exchange,
+    route: &Route,
+) -> Option<Result<Response, Rejection>> {
     let request = &exchange.request;
     let path = request.escaped_path().strip_prefix(METADATA).filter(|path| path.is_empty() || path.starts_with('/'));
     if path.is_none() && request.escaped_path() != SERVER_METADATA {
         return None;
     }
     let scope = scope(request, route).filter(|scope| path.is_some() || *scope == "mcp")?;
-    let origin = origin_of(&request.host, &proxy.public_url);
+    let origin = origin_of(&request.host, public_url);
     let response = match request.method {
         Method::GET => json_response(&match path {
-            Some(path) => resource_document(&proxy.public_url, &format!("{origin}{path}"), scope),
-            None => server_document(&proxy.public_url, &origin),
+            Some(path) => resource_document(public_url, &format!("{origin}{path}"), scope),
+            None => server_document(public_url, &origin),
         }),
         Method::OPTIONS => preflight(),
         _ => return None,

@@ -9,7 +9,6 @@ use octelium_http::Response;
 use octelium_plugins::path::{rewrite_query, split_target};
 
 use crate::{
-    Proxy,
     exchange::{Exchange, Request},
     respond::{Code, Rejection},
     upstream::forward,
@@ -33,12 +32,12 @@ pub(crate) fn respond(exchange: &Exchange, redirect: &Redirect) -> Result<Respon
 
 /// Sends a caller without HTTPS there. `None` in a tunnel or at a Service's own listener, where the host may be any.
 #[cold]
-pub(crate) fn to_https(proxy: &Proxy, exchange: &mut Exchange) -> Option<Result<Response, Rejection>> {
+pub(crate) fn to_https(public_url: &str, exchange: &mut Exchange) -> Option<Result<Response, Rejection>> {
     let request = &exchange.request;
     if request.peer.is_https || request.peer.fixed_host().is_some() || request.tool.is_some() {
         return None;
     }
-    let of_node = || Origin::parse(&proxy.public_url)?.port;
+    let of_node = || Origin::parse(public_url)?.port;
     let port = if request.listener_port().is_some() { None } else { of_node() };
     let target = split_target(request.target.as_str());
     let status = request.route.as_ref().map_or(StatusCode::PERMANENT_REDIRECT, |route| route.https_redirect_status());

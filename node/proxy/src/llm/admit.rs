@@ -280,6 +280,12 @@ pub(crate) async fn read(
     check_limits(&prompt, service)
 }
 
+/// Whether [`read`] looks up more for a request than it does without a `proxy`.
+pub(crate) fn may_name_stored(call: &Call, request: &Request) -> bool {
+    let (Some(route), Some(body)) = (&call.route, &request.buffered) else { return false };
+    route.endpoint.is_storage() || conversations::may_refer(route, body)
+}
+
 pub(super) fn end_user_in_header(request: &Request, service: &LlmService) -> Result<Option<Arc<str>>, Rejection> {
     let Some(name) = &service.end_user_header else { return Ok(None) };
     let mut values = request.headers.get_all(name.as_str());

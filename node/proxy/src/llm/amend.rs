@@ -62,8 +62,10 @@ pub(super) fn reasoning(request: &Request) -> Option<&Reasoning> {
     of(request)?.reasoning.as_ref()
 }
 
-/// What a rehearsal can tell without the body: why no model would be found for a request that asks for `asked`.
-pub(crate) fn obstacle(exchange: &Exchange, models: &Models, asked: &str) -> Option<Rejection> {
+/// What a rehearsal can tell without the body: why no model would be found for a call.
+pub(crate) fn obstacle(call: &Call, exchange: &Exchange, models: &Models) -> Option<Rejection> {
+    let names_model = call.route.as_ref().is_some_and(|route| route.endpoint.names_model());
+    let asked = &*call.prompt.get().filter(|_| names_model)?.model;
     let route = exchange.request.route.as_ref().filter(|_| !models.amendments.models.is_empty());
     let chosen = match route.map(|route| Selected::new(exchange, route, &models.amendments)) {
         Some(Ok(selected)) => selected.amended.model,

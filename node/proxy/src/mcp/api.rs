@@ -35,6 +35,9 @@ use crate::{
     respond::{Code, Rejection},
 };
 
+/// The caller's headers that a tool's request has too: `User-Agent`, and those that follow a request's way.
+pub(super) const KEPT_HEADERS: [&str; 3] = ["user-agent", "cdn-loop", "tracestate"];
+
 /// The Service of such a server, and its document.
 fn service<'r>(routes: &'r Routes, server: &Server) -> Result<(&'r Arc<Route>, &'r Arc<Document>), Rejection> {
     let missing = |what| Rejection::new(Code::UpstreamMissing, format!("Service `{}` {what}", server.name));
@@ -118,7 +121,7 @@ pub(super) struct Request {
     pub host: String,
     /// With the base path.
     pub outgoing: Outgoing,
-    operation: usize,
+    pub operation: usize,
 }
 
 impl Request {
@@ -138,13 +141,12 @@ impl Request {
         Ok(Self { route: route.clone(), host, outgoing, operation: tool.operation })
     }
 
-    /// Of the caller's headers it has only `User-Agent` and those that follow a request's way.
     fn into_exchange(self, client: &Client, message: &Message) -> Exchange {
         let (Self { route: _, host, outgoing, operation }, cause, proxy) = (self, &client.request, &client.proxy);
         let mut headers = Headers::new();
         headers.try_append(&header::HOST, host.as_bytes());
         outgoing.headers.iter().for_each(|(name, value)| headers.append(name, value));
-        ["user-agent", "cdn-loop", "tracestate"].iter().for_each(|name| headers.copy(name, &cause.headers));
+        KEPT_HEADERS.iter().for_each(|name| headers.copy(name, &cause.headers));
         headers.try_append(&HeaderName::from_static("traceparent"), &cause.trace.parent_for(None));
         let length = outgoing.body.len() as u64;
         let mut body = if outgoing.body.is_empty() { Body::empty() } else { Body::full(outgoing.body) };

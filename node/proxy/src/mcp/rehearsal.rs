@@ -1,6 +1,6 @@
 //! What MCP adds to the [rehearsal](crate::rehearsal) of a request.
 
-use std::rc::Rc;
+use std::{rc::Rc, sync::Arc};
 
 use http::HeaderName;
 use octelium_actors::{
@@ -9,17 +9,15 @@ use octelium_actors::{
 };
 use octelium_api::control::SampleRequest;
 use octelium_mcp::{Hints, Json, Message, Method, Version, headers, meta, string};
-use octelium_policy::{EvalError, McpField, Request};
+use octelium_policy::{EvalError, McpField, Reads, Request};
 use serde_json::json;
 
 use super::{
-    Call, admit, api,
+    Call, api,
     target::{self, Target},
     view,
 };
-use crate::{
-    RouteContext, decision::in_flight, exchange::Exchange, inbound::body, rehearsal::Means, respond::Rejection,
-};
+use crate::{RouteContext, entrance::Rehearsal, exchange::Exchange, respond::Rejection};
 
 /// The path and the body of a call of the sample's tool, in the newest version that the Service serves.
 pub(crate) fn call(
@@ -40,27 +38,29 @@ pub(crate) fn call(
     (path.to_owned(), Message::request("1", Method::CallTool.name(), &params).into_bytes())
 }
 
-/// Reads the message, and finds its server.
-pub(crate) async fn read(
+/// Finds the server of a message that has been read, and the request that it becomes if that is an API.
+pub(crate) async fn find(
+    rehearsal: &Rehearsal<'_>,
     call: Rc<Call>,
-    means: &Means<'_>,
     exchange: &mut Exchange,
-    question: &Question,
-    seen: &mut Seen,
+    route: &Arc<Route>,
+    reads: Reads,
 ) -> Result<(), Rejection> {
-    let Question { route, routes, .. } = question;
-    let (Some(service), reads) = (&route.mcp, in_flight::reads(exchange.session(), route)) else { return Ok(()) };
-    admit::read(&call, None, exchange, service, routes).await?;
+    let Rehearsal { question, means, lister, seen, .. } = rehearsal;
+    let routes = &question.routes;
     if !call.is_modern() && call.message.get().is_none_or(|message| message.method != Method::Initialize) {
+        rehearsal.skip("the check of the MCP session");
         // The session would have these.
-        seen.unknown.extend(["client", "capabilities", "sessionID"]);
+        seen.borrow_mut().unknown.extend(["client", "capabilities", "sessionID"]);
     }
-    body::buffer(exchange, route, reads).await?;
-    if let Some(proxy) = means.proxy {
-        Box::pin(target::find(RouteContext { proxy, route, routes }, call.clone(), exchange, reads)).await?;
+    if let Some(proxy) = *lister {
+        target::find(RouteContext { proxy, route, routes }, call.clone(), exchange, reads).await?;
     } else if let Some((message, _, servers)) = target::choose(&call, means.generated, exchange, route, reads).await? {
         let target = by_name(message, servers).map(|target| api::complete(target, message, routes));
-        seen.unknown.extend(target.is_none().then_some(["server", "tool"]).into_iter().flatten());
+        if target.as_ref().is_none_or(|target| target.is_unread) {
+            rehearsal.skip("the look-up in the MCP servers' lists");
+        }
+        seen.borrow_mut().unknown.extend(target.is_none().then_some(["server", "tool"]).into_iter().flatten());
         call.target.replace(target);
     }
     if let (Some(message), Some(target)) = (call.message.get(), &mut *call.target.borrow_mut())
@@ -68,7 +68,7 @@ pub(crate) async fn read(
             target.server.as_ref().filter(|server| server.service.is_some() && target.obstacle.is_none())
     {
         match api::Request::of(routes, server, &target.name, message) {
-            Ok(request) => seen.next = Some(Box::new(next_question(question, request))),
+            Ok(request) => seen.borrow_mut().next = Some(Box::new(next_question(question, request))),
             Err(obstacle) => target.obstacle = Some(obstacle),
         }
     }
@@ -76,16 +76,18 @@ pub(crate) async fn read(
 }
 
 /// The question about the request that the tool of an API becomes.
-fn next_question(question: &Question, api::Request { route, host, outgoing, .. }: api::Request) -> Question {
+fn next_question(question: &Question, api::Request { route, host, outgoing, operation }: api::Request) -> Question {
+    let kept = question.headers.iter().filter(|(name, _)| api::KEPT_HEADERS.contains(&name.as_str()));
     Question {
         route,
         method: Some(outgoing.method),
         authority: host.clone(),
         host,
         target: outgoing.target,
-        headers: outgoing.headers,
+        headers: outgoing.headers.into_iter().chain(kept.cloned()).collect(),
         sample: SampleRequest { body: outgoing.body, ..SampleRequest::default() },
         mcp_service: question.route.reference.name.clone(),
+        operation,
         ..question.clone()
     }
 }
@@ -109,10 +111,14 @@ fn by_name(message: &Message, servers: &Servers) -> Option<Target> {
     }
 }
 
+/// Why the message can't be sent to its server.
+pub(crate) fn obstacle(call: &Call) -> Option<Rejection> {
+    call.target.borrow().as_ref()?.obstacle.clone()
+}
+
 /// Completes what is seen. `annotations`: those of the sample, if it has any.
 pub(crate) fn finish(call: &Call, annotations: &str, seen: &mut Seen) {
     call.client.take();
-    seen.obstacle = call.target.borrow().as_ref().and_then(|target| target.obstacle.clone());
     if !annotations.is_empty() {
         let given =
             (McpField::Annotations, Ok(view::annotations(&Hints::read(Json::new(annotations.trim().as_bytes())))));

@@ -43,12 +43,15 @@ pub(crate) fn remove_forged(exchange: &mut Exchange, subrequests: &Subrequests) 
             exchange.outcome.effects.edits.remove(name)?;
         }
     }
-    // The gateway may still need these two to identify the caller.
-    exchange.request.headers.retain(|name, _| {
-        let name: Vec<_> = normalized_name(name).collect();
-        matches!(&*name, b"authorization" | b"cookie") || !subrequests.vouched_headers.contains(&name)
-    });
+    exchange.request.headers.retain(|name, _| !is_hidden(name, subrequests));
     Ok(())
+}
+
+/// Whether rules don't see a caller's header of this name.
+pub(crate) fn is_hidden(name: &[u8], subrequests: &Subrequests) -> bool {
+    let name: Vec<_> = normalized_name(name).collect();
+    // The gateway may still need these two to identify the caller.
+    !matches!(&*name, b"authorization" | b"cookie") && subrequests.vouched_headers.contains(&name)
 }
 
 /// Sends `request` about the caller's request `cause` to the configuration `name`. The response's body is whole.

@@ -121,7 +121,7 @@ impl Case {
                 Decided::plain(Verdict::Denied, code.text())
             }
             (Some(refusal), _) => Decided::plain(Verdict::Refused, refusal.code.text()),
-            _ if self.seen.is_preflight => Decided::plain(Verdict::Allowed, Reason::CorsPreflight.name()),
+            _ if let Some(answer) = &self.seen.answer => answer.decision.clone().into(),
             (None, Some(lost)) => Decided::unknown(vec![lost]),
             (None, None) => self
                 .with_context(|route, policies, context| self.by_rules(route, policies, context))

@@ -90,7 +90,7 @@ impl Case {
                 .is_none()
         });
         let limit = self.with_context(|route, _, context| limits::exceeded(route, self.session.as_deref(), context));
-        is_open && limit.flatten().is_none() && self.seen.refusal.is_none() && !self.seen.is_preflight
+        is_open && limit.flatten().is_none() && self.seen.refusal.is_none() && self.seen.answer.is_none()
     }
 
     fn request(&self) -> Explanation {
@@ -173,6 +173,12 @@ impl Case {
             (all.config, all.upstreams) = (config.name.to_string(), self.upstreams(config, &all.model));
             all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
             all.notes.extend(self.budgets(&all.model, censor));
+        }
+        if let Some(answer) = &seen.answer {
+            all.notes.push(format!("The gateway answers it itself, with the status {}.", answer.status));
+        }
+        if !seen.skipped.is_empty() && censor.shows("Service") {
+            all.notes.push(format!("These stages have effects, and were skipped: {}.", seen.skipped.join(", ")));
         }
         if all.mcp_method.is_empty() && self.route.as_ref().is_some_and(|route| route.mcp.is_some()) {
             all.notes.push("This request calls no tool. To ask about one, add `--tool NAME`.".to_owned());

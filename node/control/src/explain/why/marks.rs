@@ -39,7 +39,7 @@ impl Case {
     fn sets_marks_here(&self) -> Vec<Arc<str>> {
         let marks = self.with_context(|route, _, context| {
             let is_asked = route.access != Access::Anonymous && route.reference.name != API_SERVICE;
-            is_asked.then(|| set_by(route, self.session.as_deref(), context))
+            (is_asked && self.seen.answer.is_none()).then(|| set_by(route, self.session.as_deref(), context))
         });
         marks.flatten().unwrap_or_default()
     }

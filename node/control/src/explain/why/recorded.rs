@@ -5,7 +5,8 @@ use std::{sync::Arc, time::SystemTime};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use chrono::{DateTime, FixedOffset};
 use octelium_actors::{
-    rehearsal::Seen,
+    access::{AccessDecision, Reason},
+    rehearsal::{Answer, Seen},
     router::{Access, Route, openapi},
     sessions::{SessionEntry, task},
 };
@@ -164,7 +165,19 @@ impl Recorded {
             unknown.extend(value.is_none().then_some(*name));
             request.mcp.extend(value.map(|value| (*field, Ok(value))));
         }
-        Seen { request, unknown, is_preflight: self.reason() == "CORS_PREFLIGHT", ..Seen::default() }
+        Seen { request, unknown, answer: self.answer(), ..Seen::default() }
+    }
+
+    /// The gateway's own response, if it has given one before it chose a configuration.
+    fn answer(&self) -> Option<Answer> {
+        let is_own = ["/config", "/plugin", "/error"].iter().all(|pointer| self.at(pointer).is_null());
+        let reason = match self.reason() {
+            "CORS_PREFLIGHT" => Reason::CorsPreflight,
+            "ANONYMOUS" if is_own => Reason::Anonymous,
+            _ => return None,
+        };
+        let status = self.http()["response"]["code"].as_u64().unwrap_or_default() as u16;
+        Some(Answer { decision: AccessDecision { is_allowed: true, reason }, status })
     }
 }
 
@@ -232,7 +245,9 @@ fn add_a2a_method(Seen { request, unknown, .. }: &mut Seen, record: &Recorded) {
 
 /// The variant of the Service for the recorded path, if that needs no log-in.
 fn anonymous_variant<'r>(route: &'r Route, record: &Recorded) -> Option<&'r Arc<Route>> {
-    let routes = route.anonymous.as_ref().filter(|_| record.mcp_service().is_empty())?;
+    // Their `Destination` must be anonymous too, and the record lacks it.
+    let has_destination = matches!(text(&record.http()["request"]["method"]), "COPY" | "MOVE");
+    let routes = route.anonymous.as_ref().filter(|_| record.mcp_service().is_empty() && !has_destination)?;
     routes.find(record.seen().request.uri.split('?').next()?)
 }
 
@@ -271,6 +286,9 @@ impl World {
         let is_at_gateway = record.at("/kubernetes").is_object();
         if let Some(host) = egress {
             host.clone_into(&mut case.seen.request.host);
+        } else if record.at("/kubernetes/rule").is_number() && route.routing.is_none() {
+            // A route has handed it over, under the Service's own name.
+            case.seen.request.host = route.fqdn.to_string();
         } else if !(is_by_host && route.is_public || is_at_gateway || route.reference.name == API_SERVICE) {
             case.seen.unknown.push("host");
         }
@@ -283,7 +301,7 @@ impl World {
             add_a2a_method(&mut case.seen, record);
         }
         self.reader.reread(&mut case.seen.request, route);
-        if route.access == Access::Session && !case.seen.is_preflight {
+        if route.access == Access::Session && case.seen.answer.is_none() {
             self.recall_caller(record, route, &mut case);
         }
         case

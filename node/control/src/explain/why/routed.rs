@@ -47,14 +47,15 @@ impl World {
         Some((deciding, with_rule(owner, Some(found.rule().index.into()))))
     }
 
-    /// A port and a host at which a route serves.
+    /// A port and a host at which a route serves. One with TLS comes first, since the others may only redirect.
     fn entrance(&self, service: &Route) -> Option<(&Port, String)> {
         let written = route::of(&service.service.stored().object)?;
-        let (port, listener) = self.routes.ports.iter().find_map(|port| {
+        let served = self.routes.ports.iter().filter_map(|port| {
             let parent = written.parents.iter().find(|parent| parent.service == port.service.reference.name)?;
             let listener = port.listeners.iter().find(|it| parent.listeners.iter().any(|name| **name == *it.name))?;
             Some((&**port, &*listener.hostname))
-        })?;
+        });
+        let (port, listener) = served.min_by_key(|(port, _)| !port.is_tls)?;
         let is_served = |name: &&str| listener.strip_prefix('*').map_or(listener.is_empty(), |end| name.ends_with(end));
         let of_team = service.confinement.iter().flat_map(|it| &it.team().spec.hostnames);
         let mut names = written.hostnames.iter().chain(of_team).map(String::as_str);

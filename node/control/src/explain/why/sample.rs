@@ -117,6 +117,7 @@ impl World {
             headers,
             sample: sample.clone(),
             mcp_service: String::new(),
+            operation: 0,
         });
         if let Some(variant) = case.seen.anonymous_variant.take() {
             case.route = Some(variant);
