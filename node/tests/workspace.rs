@@ -337,12 +337,13 @@ const PROXY_LAYERS: [&str; 6] = [
 ];
 
 /// The files and folders that may import a higher module.
-const PROXY_EXCEPTIONS: [(&str, &str); 7] = [
+const PROXY_EXCEPTIONS: [(&str, &str); 8] = [
     ("protocol", "a2a"),
     ("protocol", "llm"),
     ("protocol", "mcp"),
     // These send requests of their own through the pipeline's stages.
     ("plugins/cache", "pipeline"),
+    ("llm/dialect/fallbacks", "pipeline"),
     ("llm/stages", "pipeline"),
     ("llm/voice/admit", "pipeline"),
     ("mcp/api", "pipeline"),

@@ -179,6 +179,23 @@ pub(crate) async fn rehearse(
     protocol::foresee(exchange, route, config.as_deref()).map(|()| None)
 }
 
+/// Reads and decides a request again, now that it asks a fallback. No plugin runs again, so `has_passed_plugins` tells whether
+/// those that have run are enough. Returns whether it may be sent.
+pub(crate) async fn admit_fallback(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    has_passed_plugins: impl FnOnce(&Exchange) -> bool,
+) -> Result<bool, Rejection> {
+    let entrance = Entrance::of(cx.proxy, &exchange.request);
+    judge(entrance, cx.route, cx.routes, exchange, Now::read(), None).await?;
+    // Nobody is asked to approve a fallback.
+    if exchange.request.approvals.is_some() || !has_passed_plugins(exchange) {
+        return Ok(false);
+    }
+    marks::commit(cx.proxy, exchange).await?;
+    Ok(true)
+}
+
 /// Who reads a response.
 #[derive(Clone, Copy)]
 enum Recipient<'a> {

@@ -360,7 +360,7 @@ fn decide_message(cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) ->
 }
 
 /// Decides a line as the pipeline does a call. Nobody could review a batch, so a line that needs approval is denied.
-pub(super) fn decide_line(cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Decided, Rejection> {
+fn decide_line(cx: RouteContext<'_>, call: &Call, exchange: &mut Exchange) -> Result<Decided, Rejection> {
     let now = Now::read();
     let decided = pipeline::decide(cx, exchange, now);
     cx.proxy.views.last_uses.note(cx.route, exchange.session().map(AsRef::as_ref), &decided.decision, now.unix);

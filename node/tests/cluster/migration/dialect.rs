@@ -62,6 +62,7 @@ async fn callers_of_litellm_change_nothing() {
     a_request_controls_the_cache(&gateway).await;
     a_request_turns_guards_on_but_never_off(&gateway).await;
     a_fallback_passes_all_that_a_call_of_its_model_would(&gateway).await;
+    a_fallback_has_its_own_header_rules_shadows_and_approval(&gateway).await;
     errors_have_litellms_statuses(&gateway).await;
     its_routes_tell_only_what_is_the_callers(&gateway).await;
     other_services_know_none_of_it(&gateway).await;
@@ -161,6 +162,23 @@ async fn a_fallback_passes_all_that_a_call_of_its_model_would(gateway: &Gateway)
     let info = gateway.info(&answer).await;
     assert_has(&info, json!({ "model": { "requested": "fast" }, "cost": 600 }));
     assert_has(&info["failedModels"][0], json!({ "model": "s500", "cause": "SERVER_ERROR" }));
+}
+
+async fn a_fallback_has_its_own_header_rules_shadows_and_approval(gateway: &Gateway) {
+    let models = [model("s500", &["oai"]), model("fast", &["oai/ok"]), model("dear", &["oai/ok"])];
+    let header = json!({ "addResponseHeaders": [{ "key": "X-Model", "eval": "ctx.request.llm.model" }] });
+    let rules = [
+        rule("ALLOW", "ctx.request.llm.model != ''"),
+        with(rule("ALLOW", "ctx.request.http.bodyMap.seed == 7"), json!({ "approval": {} })),
+        with(rule("DENY", "ctx.request.llm.model == 'fast'"), json!({ "name": "soon", "isShadow": true })),
+    ];
+    let service = gateway.service("edited", json!({ "dialect": "LITELLM", "models": models, "header": header }));
+    gateway.apply(&[with(service, json!({ "spec": only(&rules) }))]).await;
+
+    let fallbacks = json!({ "fallbacks": [{ "model": "dear", "seed": 7 }, "fast"] });
+    let answer = gateway.ask(&chat("s500").at("edited").with(fallbacks)).await;
+    assert_eq!((answer.status, answer.header("x-model")), (200, Some("fast")), "{}", answer.text());
+    assert_has(&gateway.record(&answer).await["shadow"][0], json!({ "name": "soon", "result": "DENIED" }));
 }
 
 async fn errors_have_litellms_statuses(gateway: &Gateway) {

@@ -6,7 +6,7 @@
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
-use octelium_actors::router::{EffectiveConfig, Route};
+use octelium_actors::router::EffectiveConfig;
 use octelium_http::{Body, Response};
 use octelium_llm::{Cause, dialect::Fallback};
 use octelium_plugins::buffer;
@@ -15,12 +15,12 @@ use octelium_policy::Reads;
 use super::Dialect;
 use crate::{
     Now,
-    decision::{context::RequestContext, marks},
+    decision::context::RequestContext,
     exchange::{Exchange, Request},
     inbound::body,
-    llm::{self, Call, ModelContext, amend, attempts, stages},
-    plugins,
-    protocol::{self, Protocol},
+    llm::{self, Call, ModelContext, amend, attempts},
+    pipeline, plugins,
+    protocol::Protocol,
     respond::{Code, Rejection},
 };
 
@@ -106,7 +106,12 @@ impl<'a> Chain<'a> {
         let reservation = exchange.request.reservation.take();
         let decision = exchange.outcome.decision.clone();
         let config = exchange.outcome.config.clone();
-        if self.admit(exchange, next, fallback).await.unwrap_or(false) {
+        let headers = std::mem::take(&mut exchange.outcome.headers);
+        // The record keeps the request that the caller has sent.
+        let capture = exchange.outcome.capture.take();
+        let is_admitted = self.admit(exchange, fallback).await.unwrap_or(false);
+        exchange.outcome.capture = capture;
+        if is_admitted {
             return true;
         }
 
@@ -114,42 +119,35 @@ impl<'a> Chain<'a> {
         exchange.request.buffered = buffered;
         exchange.request.body_map = body_map;
         exchange.request.reservation = reservation;
+        exchange.request.approvals = None;
         exchange.outcome.decision = decision;
         exchange.outcome.config = config;
+        exchange.outcome.headers = headers;
         false
     }
 
-    /// What the pipeline does between authentication and the stages.
-    async fn admit(&self, exchange: &mut Exchange, next: &Call, fallback: &Fallback) -> Result<bool, Rejection> {
-        let ModelContext { proxy, route, .. } = self.cx;
+    /// Gives the request the fallback's body, and has the pipeline read and decide it.
+    async fn admit(&self, exchange: &mut Exchange, fallback: &Fallback) -> Result<bool, Rejection> {
         let fallback = fallback.clone();
         let body = body::offload(exchange.request.owner(), &self.body, move |first| fallback.body(first)).await?;
         exchange.request.body = Body::full(buffer::counted(body.into(), body::reserve(&exchange.request))?);
-        protocol::read_body(Some(proxy), exchange, route, self.reads).await?;
-
-        if self.reads.mark_rules {
-            marks::prepare(proxy, exchange, route).await?;
-        }
-        stages::decide_line(self.cx.of_route(), next, exchange)?;
-        let has_same_config = exchange.outcome.config.as_deref().is_some_and(|it| std::ptr::eq(it, self.config));
-        if !has_same_config || !self.has_passed_plugins(exchange, route) {
-            return Ok(false);
-        }
-
-        body::drop_map(exchange);
-        if self.reads.mark_rules {
-            marks::commit(proxy, exchange).await?;
-        }
-        Ok(true)
+        pipeline::admit_fallback(self.cx.of_route(), exchange, |exchange| self.has_passed_plugins(exchange)).await
     }
 
-    fn has_passed_plugins(&self, exchange: &Exchange, route: &Route) -> bool {
+    fn has_passed_plugins(&self, exchange: &Exchange) -> bool {
+        if !exchange.outcome.config.as_deref().is_some_and(|config| std::ptr::eq(config, self.config)) {
+            return false;
+        }
+
+        let route = self.cx.route;
         let session = exchange.session().map(AsRef::as_ref);
         let now = Now::at(exchange.request.started).unix_nanos;
-        let reparsed = self.reads.body_map.then(|| body::reparse_map(&self.first).ok().flatten()).flatten();
-        let first = RequestContext::new(&self.first, None).with_body_map(reparsed.as_ref());
+        let reparse = |request| self.reads.body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
+        let first_map = reparse(&self.first);
+        let first = RequestContext::new(&self.first, None).with_body_map(first_map.as_ref());
         let first = octelium_actors::context_of(route, session, Some(&first), now);
-        let next = RequestContext::new(&exchange.request, None);
+        let next_map = reparse(&exchange.request);
+        let next = RequestContext::new(&exchange.request, None).with_body_map(next_map.as_ref());
         let next = octelium_actors::context_of(route, session, Some(&next), now);
 
         let caller = session.map(plugins::caller);
