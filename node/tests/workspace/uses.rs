@@ -106,7 +106,7 @@ fn each_pass_over_the_rules_considers_the_ancestors_of_a_task() {
          policy/src/evaluate.rs: decide_one
          policy/src/marks.rs: marks depends_on_marks
          policy/src/marks/newer.rs: depends_on_newer_marks
-         policy/src/outlook.rs: sift_among sources indexes possible_result of written_requirement
+         policy/src/outlook.rs: sift_among sources indexes possible_result of
          policy/src/plan.rs: decide_one charge plan rule
          policy/src/policy.rs: slot
          policy/src/policy/resource_rules.rs: denial_of_resource
@@ -140,6 +140,7 @@ fn code_that_admits_without_a_rule_considers_requirements() {
         NODE,
         |code| code.contains("is_allowed: true, reason") || code.contains(".is_allowed = "),
         "actors/src/access.rs: gates_then or_without_model
+         node/control/src/explain/why/recorded.rs: answer
          node/proxy/src/decision/approval.rs: find
          node/proxy/src/inbound/cors.rs: preflight
          node/proxy/src/llm/stages.rs: decide_message
