@@ -86,6 +86,17 @@ async function signInAtProvider(page, name) {
   await page.keyboard.press("Enter");
 }
 
+const ES256 = -7;
+const RS256 = -257;
+
+// The authenticator takes the first algorithm that is offered.
+const offerFirst = (page, algorithm) =>
+  page.locator("[data-options]").evaluate(({ dataset }, algorithm) => {
+    const options = JSON.parse(dataset.options);
+    options.pubKeyCredParams.sort((one, other) => (other.alg === algorithm) - (one.alg === algorithm));
+    dataset.options = JSON.stringify(options);
+  }, algorithm);
+
 const keyTypes = (keys) =>
   keys.map((key) => createPrivateKey({ key: key.privateKey, encoding: "base64", format: "der", type: "pkcs8" }).asymmetricKeyType);
 
@@ -111,6 +122,7 @@ await inBrowser("a person logs in, is denied, adds a passkey, logs out and shows
   }
 
   await click(page, "Add a passkey or app");
+  await offerFirst(page, ES256);
   await click(page, "Create a passkey");
   await click(page, "I have saved them");
   await sees(page, "Security");
@@ -200,12 +212,7 @@ await inBrowser("an invitation leads to an RS256 passkey, which only the portal'
   await sees(page, "Welcome, dana");
   await page.waitForLoadState();
   assert.equal(page.url(), `${PORTAL}/invite`);
-  // The authenticator takes the first algorithm that is offered.
-  await page.locator("[data-options]").evaluate(({ dataset }) => {
-    const options = JSON.parse(dataset.options);
-    options.pubKeyCredParams.sort((one, other) => (other.alg === -257) - (one.alg === -257));
-    dataset.options = JSON.stringify(options);
-  });
+  await offerFirst(page, RS256);
   await page.locator(":focus").press("Enter");
   await sees(page, "Services");
   assert.deepEqual(keyTypes(await keys()), ["rsa"]);
