@@ -177,6 +177,7 @@ impl World {
             let (start, status, state) = (node.starts, replica.group_status(), replica.state());
             let is_new = std::mem::replace(&mut node.seen, state.index()) != state.index();
             self.stored_state.seen(number, &state, node.age(), now);
+            self.one_leadership.is_in(status.term, replica.node_id());
             if status.is_leader {
                 self.one_leadership.leads(status.term, replica.node_id(), start);
             }

@@ -62,9 +62,7 @@ fn caught(bug: InjectedBug, promise: &str) {
         let report = run(seed, 20, Some(bug)).expect("there is room for the disks");
         report.broken.iter().any(|sentence| sentence.starts_with(promise))
     };
-    // A rare bug begins with the seed that is known to catch it.
-    let known = matches!(bug, InjectedBug::ForgottenVote).then_some(3);
-    assert!(known.into_iter().chain(0..200).any(breaks), "no run with {bug:?} breaks `{promise}`");
+    assert!((0..200).any(breaks), "no run with {bug:?} breaks `{promise}`");
 }
 
 #[test]
