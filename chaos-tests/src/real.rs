@@ -63,6 +63,9 @@ pub struct Options {
     /// An earlier release of that program: all nodes begin with it, and are upgraded one at a time in the first half of the run
     #[arg(long, value_name = "FILE", conflicts_with = "other_binary")]
     upgrade_from: Option<PathBuf>,
+    /// With --upgrade-from: no new feature is used, and the nodes return to that release one at a time in the second half
+    #[arg(long, requires = "upgrade_from", conflicts_with = "agents")]
+    and_back: bool,
     /// Adds the callers of teams, approvals, batches and a full queue, and ends with `rotate --compromised`
     #[arg(long, conflicts_with_all = ["other_binary", "agents", "slots"])]
     all: bool,
@@ -174,13 +177,14 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
         0 => Ok(ExitCode::SUCCESS),
         _ => {
             println!(
-                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}{}{}",
+                "to run the same faults again: cargo run -p octelium-chaos-tests -- real --seed {seed} --nodes {count} --minutes {}{}{}{}{}{}{}{}",
                 options.minutes,
                 options
                     .upgrade_from
                     .as_ref()
                     .map(|old| format!(" --upgrade-from {}", old.display()))
                     .unwrap_or_default(),
+                if options.and_back { " --and-back" } else { "" },
                 if options.regions { " --regions" } else { "" },
                 if options.all { " --all" } else { "" },
                 if options.agents { " --agents" } else { "" },
@@ -197,6 +201,9 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
     let (count, from) = (nodes.len(), options.upgrade_from.as_deref().map(Release::of).transpose()?);
     if options.agents && from == Some(Release::V0_2) {
         bail!("--agents needs budgets, which release 0.2.0 doesn't have");
+    }
+    if options.and_back && from < Some(Release::V0_4) {
+        bail!("--and-back needs release 0.4.0 or later, since there is no way back to earlier ones");
     }
     nodes.is_old_excused = matches!(from, Some(Release::V0_2 | Release::V0_3));
     nodes.found().await?;
@@ -258,11 +265,14 @@ async fn in_directory(options: &Options, nodes: &mut Nodes, directory: &Path, se
                 }
             }
             if from == Some(release) {
-                upgrade::run(&features, nodes, &mut faults, release, length / 2).await?;
+                upgrade::run(&features, nodes, &mut faults, release, length / 2, options.and_back).await?;
                 until = Instant::now() + length / 2;
             }
         }
-        faults.until(nodes, until).await
+        match options.and_back {
+            true => upgrade::go_back(nodes, &mut faults, length / 2).await,
+            false => faults.until(nodes, until).await,
+        }
     })
     .await;
     // Also if the run can't go on: it says what was seen until then.

@@ -54,6 +54,8 @@ pub enum Fault {
     Restart,
     /// The same, with the newer program from now on.
     Upgrade,
+    /// The same, with the older program again.
+    Downgrade,
     /// There is no room on its disk.
     DiskFull,
     /// `fsync` and `fdatasync` fail.
@@ -79,6 +81,7 @@ impl fmt::Display for Fault {
             Self::Power => "all nodes killed",
             Self::Restart => "orderly restart",
             Self::Upgrade => "upgrade",
+            Self::Downgrade => "going back",
             Self::DiskFull => "disk full",
             Self::Fsync => "fsync fails",
             Self::Clock => "wall clock off",
@@ -185,7 +188,8 @@ impl<'a> Faults<'a> {
         let began = history.now();
         // Open-ended, until it is known when it ended.
         history.inner.lock().faults.push((began, u64::MAX));
-        history.inner.lock().stopping = matches!(fault, Fault::Pause | Fault::Restart | Fault::Upgrade).then_some(node);
+        history.inner.lock().stopping =
+            matches!(fault, Fault::Pause | Fault::Restart | Fault::Upgrade | Fault::Downgrade).then_some(node);
         let felt = two(nodes, history, tools, random, (fault, node), beside).await.with_context(|| match beside {
             None => format!("{fault}, node {node}"),
             Some((other, its)) => format!("{fault}, node {node}, and {other}, node {its}"),
@@ -303,7 +307,7 @@ async fn one(
             }
             return Ok((0..nodes.len()).map(|node| (node, since)).collect());
         }
-        Fault::Restart | Fault::Upgrade => {
+        Fault::Restart | Fault::Upgrade | Fault::Downgrade => {
             nodes.signal(node, "TERM")?;
             ended(nodes, node, Duration::from_secs(25)).await.context("after SIGTERM")?;
             if fault == Fault::Upgrade {
@@ -311,6 +315,8 @@ async fn one(
                 if nodes.is_old_excused {
                     history.inner.lock().upgrades.push(history.now());
                 }
+            } else if fault == Fault::Downgrade {
+                nodes.upgraded = Some(node);
             }
             nodes.kill(node).await?;
             nodes.start(node, None, &[])?;

@@ -56,7 +56,7 @@ impl Release {
     }
 }
 
-/// Takes about so long. The nodes must all run the release `from`.
+/// Takes about so long. The nodes must all run the release `from`. With `keeps_way_back`, nobody tries a new feature.
 ///
 /// # Errors
 /// If a fault can't be made or undone.
@@ -66,6 +66,7 @@ pub async fn run(
     faults: &mut Faults<'_>,
     from: Release,
     length: Duration,
+    keeps_way_back: bool,
 ) -> Result<()> {
     if from >= Release::V0_5 {
         // This raises the cluster to the release's level, so that nodes use the newest forms that both versions know.
@@ -75,7 +76,8 @@ pub async fn run(
         }
     }
 
-    let (all, count) = (all(features, from), nodes.len());
+    let all = if keeps_way_back { Vec::new() } else { all(features, from) };
+    let count = nodes.len();
     for node in 0..count {
         let (old, until) = (count - node, Instant::now() + length / u32::try_from(count)?);
         tokio::select! {
@@ -95,6 +97,19 @@ pub async fn run(
         features.newest_budget.fetch_add(2, Relaxed);
     }
     Ok(())
+}
+
+/// Returns the upgraded nodes to their release one at a time, in about so long. Faults also come before the first and after the last.
+///
+/// # Errors
+/// As those of [`run`].
+pub async fn go_back(nodes: &mut Nodes, faults: &mut Faults<'_>, length: Duration) -> Result<()> {
+    let step = length / u32::try_from(nodes.len() + 1)?;
+    for node in (0..nodes.len()).rev() {
+        faults.until(nodes, Instant::now() + step).await?;
+        faults.make(nodes, Fault::Downgrade, node).await?;
+    }
+    faults.until(nodes, Instant::now() + step).await
 }
 
 /// What the release `from` lacks. `after-0.3.0.yaml` and `after-0.4.0.yaml` have a feature of each level.
