@@ -32,7 +32,8 @@ pub(super) fn collect(
 ) -> (Access, Collected) {
     let team = namespace.and_then(|namespace| Team::of(&namespace.object)).map(|team| team.name);
     let written = if let Object::Service(Service { spec, .. }) = service { spec.as_ref() } else { None };
-    let (names, inline) = (service.attached_policies(), service.inline_policies());
+    let names = service.attached_policies();
+    let inline = service.inline_policies();
     let mut collected = cache.collect(state, names, inline, &service.reference(), team);
     let generated = written.into_iter().flat_map(long_form::policies).zip(BOUND + 1..);
     collected.policies.extend(generated.map(|(policy, number)| cache.derived_in(team, service, number, || policy)));

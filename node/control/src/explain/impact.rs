@@ -84,7 +84,8 @@ pub(crate) async fn replay(
     let (own, searcher) = (scope.clone(), Reader::new(&actor, &scope));
     let work = move |planned, present| {
         let _turn = team_turn;
-        let (mut tally, began) = (Tally::new(planned, &present, reader, rights, &own), Instant::now());
+        let mut tally = Tally::new(planned, &present, reader, rights, &own);
+        let began = Instant::now();
         while let Some(Page { records, is_of_api }) = pages.blocking_recv() {
             for recorded in records.iter().rev().filter_map(|line| Recorded::parse(line.as_bytes())) {
                 if began.elapsed() > within {

@@ -236,7 +236,8 @@ fn terms_of(record: &Value) -> Vec<Term<'_>> {
 /// A search also reads the recent records in memory, which would hide an index that no longer understands their format.
 #[tokio::test]
 async fn the_index_finds_what_a_node_records_by_each_term() {
-    let (gateway, upstream) = (Gateway::start().await, Upstream::start(refusing).await);
+    let gateway = Gateway::start().await;
+    let upstream = Upstream::start(refusing).await;
     let ai = gateway.service("ai", json!({ "models": [model("smart", &["oai/gpt-ok"])] }));
     let shadow = with(rule("DENY", "true"), json!({ "isShadow": true }));
     let rules = only(&[rule("ALLOW", "ctx.request.http.path == '/open'"), shadow]);

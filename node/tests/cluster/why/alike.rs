@@ -441,7 +441,9 @@ async fn set_up(
 #[tokio::test]
 async fn why_and_the_request_path_decide_alike() {
     let mut dice = Dice(std::env::var("WHY_SEED").map_or(1, |seed| seed.parse().unwrap()));
-    let (cluster, upstream, server) = (routes::cluster().await, upstream().await, Server::start("m0", MODERN).await);
+    let cluster = routes::cluster().await;
+    let upstream = upstream().await;
+    let server = Server::start("m0", MODERN).await;
     server.state().tools = vec![tool("read", true), tool("write", false)];
     let (callers, gateway) = set_up(&mut dice, &cluster, &upstream.url(), &server).await;
     let state = cluster.node.control.watch().borrow().clone();
@@ -491,7 +493,8 @@ fn compare_samples(world: &World, sent: &[Sent], records: &[String], of_node: &[
         missed.retain(|ending| ![real.reason, real.code].contains(ending));
 
         let case = world.sample(caller, sample, 0).unwrap();
-        let (decided, explanation) = (case.decide(), case.explain(&Rights::ALL));
+        let decided = case.decide();
+        let explanation = case.explain(&Rights::ALL);
         let rule = decided.rule.as_ref().map_or("", |rule| &rule.name);
         let mut rehearsed = vec![Outcome { verdict: decided.verdict, rule, ..Outcome::explained(&explanation) }];
         if number % SAMPLED == 0 {

@@ -32,7 +32,8 @@ fn denying(expression: &str) -> Value {
 
 #[tokio::test]
 async fn rules_see_no_header_that_only_an_authorization_server_may_set() {
-    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::ok().await;
     let Some(shell) = shell(&cluster).await else { return };
     let token = cluster.api.caller("ci").await;
     let visible = json!({ "config": { "http": { "visibility": { "includeRequestHeaders": ["Remote-User"] } } } });
@@ -104,7 +105,8 @@ async fn a_redirect_to_https_hides_no_rule_from_a_question_without_a_scheme() {
 
 #[tokio::test]
 async fn the_request_of_a_tool_is_rehearsed_as_it_is_sent() {
-    let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::ok().await;
     let id = json!([{ "name": "id", "in": "path", "required": true, "schema": { "type": "string" } }]);
     let paths = json!({
         "/orders/all": { "get": { "operationId": "all" } },
