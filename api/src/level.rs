@@ -59,8 +59,10 @@ impl Level {
     pub const APPLICATIONS: Self = Self(24);
     /// Egress Services, requirements for writes, voice and A2A. Release 0.6.0 has this level.
     pub const AGENTS: Self = Self(25);
+    /// Nodes' checks of themselves, and the digests of files of records.
+    pub const SELF_CHECKS: Self = Self(26);
     /// This program's level.
-    pub const CURRENT: Self = Self::AGENTS;
+    pub const CURRENT: Self = Self::SELF_CHECKS;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

@@ -28,7 +28,8 @@ const AFTER_0_5: [&str; (Level::AGENTS.0 - Level::TASKS.0) as usize] = [
 ];
 
 /// A manifest for each level that 0.6.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
-const AFTER_0_6: [&str; (Level::CURRENT.0 - Level::AGENTS.0) as usize] = [];
+/// Level 26 adds nothing to manifests.
+const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] = [None];
 
 /// What an upgrade can begin with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -135,7 +136,7 @@ fn all(features: &Features, from: Release) -> Vec<Feature> {
     if from <= Release::V0_5 {
         all.extend(AFTER_0_5.into_iter().flat_map(|text| text.split("---\n")).map(feature));
     }
-    all.extend(AFTER_0_6.into_iter().flat_map(|text| text.split("---\n")).map(feature));
+    all.extend(AFTER_0_6.into_iter().flatten().flat_map(|text| text.split("---\n")).map(feature));
     all
 }
 
