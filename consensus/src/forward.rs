@@ -26,7 +26,11 @@ use crate::{
         budgets::excerpt::{EXCERPT_IDS_MAX, Excerpt, ExcerptRequest},
         grants::CounterDigest,
     },
-    transport::{LinkError, Method, whole, wire},
+    transport::{
+        LinkError, Method,
+        transfer::{LARGE_BYTES, PROLONGED_MAX, Transfer, time_to_store},
+        whole, wire,
+    },
 };
 
 /// A proposal and a read find a leader within this time, elections included, or say that there is none.
@@ -58,7 +62,7 @@ impl Replica {
             let proposal = Proposal::new(command)?;
             let _permit = self.inner.permits.acquire().await.map_err(|_| Error::Closed)?;
             let proposed = Instant::now();
-            let deadline = proposed + LEADER_WITHIN;
+            let mut deadline = proposed + LEADER_WITHIN;
             let mut may_have_written = false;
             loop {
                 let result = match self.propose_somewhere(&proposal, has_id, deadline).await {
@@ -69,6 +73,10 @@ impl Replica {
                 may_have_written |= matches!(result, Err(Error::Unknown));
                 if result.is_ok() {
                     self.inner.metrics.observe(Timed::Commit, proposed.elapsed());
+                }
+                // It may only wait behind a large change that is still on its way.
+                if let Some(moved) = self.inner.progress.last().filter(|_| matches!(result, Err(Error::Unknown))) {
+                    deadline = deadline.max(moved + LEADER_WITHIN).min(proposed + PROLONGED_MAX);
                 }
                 let is_worth_another = match &result {
                     Err(Error::NotLeader) => true,
@@ -89,9 +97,11 @@ impl Replica {
             Err(target) => target,
         };
         let request = proposal.bytes.to_vec();
+        // The leader answers once the others have it too, and gives up by itself if they fall silent.
+        let answer_by = if proposal.large_request_id.is_some() { deadline + PROLONGED_MAX } else { deadline };
         let answer = match has_id {
             false => self.send(target, Method::Propose, request, deadline).await,
-            true => self.send_while_leading(target, Method::Propose, request, deadline).await,
+            true => self.send_while_leading(target, Method::Propose, request, answer_by).await,
         };
         let Some(answer) = answer else {
             return Err(Error::NotLeader);
@@ -107,7 +117,7 @@ impl Replica {
         let outcome = told.result()?;
         if let Outcome::Applied { index } = &outcome {
             // The change is done, whether or not this node sees it in time.
-            timeout_at(deadline, self.reached(*index)).await.ok();
+            self.inner.progress.wait(deadline, LEADER_WITHIN, self.reached(*index)).await;
         }
         Ok(outcome)
     }
@@ -256,6 +266,27 @@ impl Replica {
                 return Ok(Err(full));
             }
         }
+
+        let to_store = time_to_store(proposal.bytes.len() as u64);
+        let mut deadline = deadline;
+        let mut turn = None;
+        if let Some(id) = proposal.large_request_id.as_ref().filter(|_| self.inner.peers.is_some() && self.is_leader())
+        {
+            turn = self
+                .inner
+                .progress
+                .wait(deadline + to_store, LEADER_WITHIN + to_store, self.turn_of_large_write())
+                .await;
+            if turn.is_none() {
+                // An earlier try may be what it has waited for.
+                return Ok(Err(Error::Unknown));
+            }
+            if let Some(outcome) = self.state().outcome(id) {
+                return Ok(Ok(outcome.clone()));
+            }
+            deadline = Instant::now() + LEADER_WITHIN;
+        }
+
         let writing = self.inner.raft.client_write(proposal);
         let written = match self.inner.peers {
             None => tokio::select! {
@@ -264,17 +295,29 @@ impl Replica {
                 () = self.inner.disk.space.exhausted() => return Ok(Err(Error::Unknown)),
             },
             // A leader without a quorum would wait for one for ever.
-            Some(_) => match timeout_at(deadline, writing).await {
-                Ok(written) => written,
-                Err(_) => return Ok(Err(Error::Unknown)),
+            Some(_) => match self.inner.progress.wait(deadline + to_store, LEADER_WITHIN + to_store, writing).await {
+                Some(written) => written,
+                None => return Ok(Err(Error::Unknown)),
             },
         };
+        drop(turn);
         match written {
             Ok(response) => Ok(Ok(response.data)),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(self.target(to)),
             Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Ok(Err(Error::Unknown)),
             Err(error) => Ok(Err(self.stopped(error.to_string()))),
         }
+    }
+
+    /// Waits until the log holds no large command that isn't applied, not even one whose caller has left.
+    async fn turn_of_large_write(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        let turn = self.inner.large_write.lock().await;
+        tokio::select! {
+            biased;
+            () = self.reached(self.inner.storage.last().map_or(0, |last| last.index)) => {}
+            () = self.wait_for_leadership(false) => {}
+        }
+        turn
     }
 
     /// Makes sure that no other node can have led meanwhile. Returns the index of [`Self::state`], which then includes
@@ -356,7 +399,7 @@ impl Replica {
         to.leader_id.zip(to.leader_node).filter(|(id, _)| *id != self.inner.node_id)
     }
 
-    /// `None`: there is nobody to ask.
+    /// `None`: there is nobody to ask. For a large request, the time until `deadline` limits only a silence.
     pub(crate) fn send(
         &self,
         target: Target,
@@ -367,7 +410,14 @@ impl Replica {
         Box::pin(async move {
             let (peers, (node, at)) = (self.inner.peers.as_ref()?, target?);
             let within = deadline.saturating_duration_since(Instant::now());
-            Some(peers.link.call(node, &at.addr, method, whole(request), within).await)
+            if request.len() <= LARGE_BYTES {
+                return Some(peers.link.call(node, &at.addr, method, whole(request), within).await);
+            }
+
+            let patience = within + time_to_store(request.len() as u64);
+            let progress = (method == Method::Propose).then_some(&*self.inner.progress);
+            let transfer = Transfer { link: &*peers.link, node, address: &at.addr, method, patience, progress };
+            Some(transfer.send(whole(request)).await)
         })
     }
 

@@ -11,6 +11,7 @@ use crate::{
     runtime::Runtime,
     state::budgets::BudgetRequest,
     state_machine::StateMachine,
+    transport::transfer::LARGE_BYTES,
 };
 
 openraft::declare_raft_types!(
@@ -43,6 +44,8 @@ pub struct Proposal {
     pub bytes: Bytes,
     /// Whether other nodes than its sender may be waiting for it.
     pub is_urgent: bool,
+    /// Set for a command that is sent as a large transfer.
+    pub large_request_id: Option<Arc<str>>,
 }
 
 impl Proposal {
@@ -73,12 +76,15 @@ impl Proposal {
             Some(Accounting::Budgets(request)) => may_concern_waiting_call(request),
             accounting => accounting.is_none(),
         };
-        Self { decoded: (bytes.len() <= DECODED_BYTES_MAX).then(|| Arc::new(command)), bytes, is_urgent }
+        let is_large_request = bytes.len() > LARGE_BYTES && !command.request_id.is_empty();
+        let large_request_id = is_large_request.then(|| command.request_id.as_str().into());
+        let decoded = (bytes.len() <= DECODED_BYTES_MAX).then(|| Arc::new(command));
+        Self { decoded, bytes, is_urgent, large_request_id }
     }
 
     /// For a stored form that this process has checked before.
     pub fn checked(bytes: Bytes) -> Self {
-        Self { decoded: None, bytes, is_urgent: true }
+        Self { decoded: None, bytes, is_urgent: true, large_request_id: None }
     }
 
     pub fn into_command(self) -> io::Result<Arc<Command>> {

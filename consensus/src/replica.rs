@@ -38,7 +38,7 @@ use crate::{
     snapshot::Snapshots,
     state::State,
     state_machine::StateMachine,
-    transport::{Awaited, Link, Network},
+    transport::{Awaited, Link, Network, transfer::Progress},
     wall_clocks::WallClock,
 };
 
@@ -137,6 +137,9 @@ pub(crate) struct Inner {
     pub zones: crate::zones::Zones,
     pub rounds: crate::freshness::rounds::Rounds,
     pub awaited: Arc<Awaited>,
+    pub progress: Arc<Progress>,
+    /// Large commands enter the log one at a time, so that a small one waits behind one of them at most.
+    pub large_write: tokio::sync::Mutex<()>,
     /// The level that each member last reported.
     pub levels: Mutex<BTreeMap<u64, Level>>,
     /// One snapshot is received at a time.
@@ -232,7 +235,8 @@ impl Replica {
         let known = Arc::new(OnceLock::new());
         let link = options.peers.as_ref().map(|peers| peers.link.clone());
         let awaited = Arc::new(Awaited::default());
-        let network = Network { link, raft: known.clone(), awaited: awaited.clone() };
+        let progress = Arc::new(Progress::default());
+        let network = Network { link, raft: known.clone(), awaited: awaited.clone(), progress: progress.clone() };
         let raft = match Raft::new(node_id, Arc::new(config(&options)), network, log.store, machine).await {
             Ok(raft) => raft,
             Err(error) => {
@@ -264,6 +268,8 @@ impl Replica {
                 zones: Mutex::default(),
                 rounds: Default::default(),
                 awaited,
+                progress,
+                large_write: tokio::sync::Mutex::new(()),
                 levels: Mutex::default(),
                 receiving: tokio::sync::Mutex::new(()),
                 decided: OnceLock::new(),

@@ -39,6 +39,8 @@ pub enum InjectedBug {
     AssumedCommit,
     /// No node tells its zone.
     UntoldZone,
+    /// A transfer has ten seconds, whatever its size.
+    FixedDeadline,
 }
 
 /// One boot of a machine, which outlasts its processes.

@@ -7,6 +7,7 @@ mod conversations;
 #[cfg(test)]
 pub(crate) mod memory;
 mod server;
+pub(crate) mod transfer;
 pub(crate) mod wire;
 
 use std::time::Duration;
@@ -22,10 +23,19 @@ pub(crate) use conversations::ConversationsHandler;
 
 use crate::question::Unanswered;
 
-/// The body of a request that is sent, in parts. Only a snapshot has many.
-pub type Parts = BoxStream<'static, Bytes>;
-/// The body of a request as it arrives; an error says why the rest is missing.
-pub type RequestStream = BoxStream<'static, Result<Bytes, String>>;
+/// The body of a request, in parts. An error says why the rest is missing, and the receiver must get it as one.
+pub type Parts = BoxStream<'static, Result<Bytes, String>>;
+
+/// The connections to a node, which keep large messages from delaying urgent ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Lane {
+    /// Heartbeats, votes and questions.
+    Urgent,
+    /// Snapshots, and log entries in bulk.
+    Large,
+    /// Callers decide how much this one carries, so Raft doesn't share it.
+    Conversations,
+}
 
 /// The requests that a node can make of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -64,6 +74,8 @@ pub enum Method {
     Slots,
     /// A node tells another how many calls it has at each endpoint. An older one refuses that, without harm.
     Loads,
+    /// Its answer shows that all before it in this lane has arrived. Its receiver sees [`Self::Status`].
+    Echo(Lane),
 }
 
 impl Method {
@@ -99,13 +111,23 @@ impl Method {
             Self::Confirm => "confirm",
             Self::Change => "change",
             Self::Members => "members",
-            Self::Status => "status",
+            Self::Status | Self::Echo(_) => "status",
             Self::Inspect => "inspect",
             Self::Reverted => "reverted",
             Self::Accounts => "accounts",
             Self::Conversations => "conversations",
             Self::Slots => "slots",
             Self::Loads => "loads",
+        }
+    }
+
+    /// The connection that carries it.
+    pub fn lane(self) -> Lane {
+        match self {
+            Self::Append | Self::Snapshot => Lane::Large,
+            Self::Conversations => Lane::Conversations,
+            Self::Echo(lane) => lane,
+            _ => Lane::Urgent,
         }
     }
 
@@ -181,5 +203,5 @@ pub trait Link: Send + Sync + 'static {
 
 /// A request in one part.
 pub(crate) fn whole(bytes: Vec<u8>) -> Parts {
-    Box::pin(futures_util::stream::once(std::future::ready(Bytes::from(bytes))))
+    Box::pin(futures_util::stream::once(std::future::ready(Ok(Bytes::from(bytes)))))
 }

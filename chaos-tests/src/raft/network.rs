@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, future::BoxFuture};
+use futures_util::{TryStreamExt, future::BoxFuture};
 use octelium_consensus::transport::{Link, LinkError, Method, Parts};
 use parking_lot::Mutex;
 use tokio::{
@@ -80,11 +80,11 @@ impl Link for Port {
     ) -> BoxFuture<'static, Result<Bytes, LinkError>> {
         let (world, from, address) = (self.world.clone(), self.from, address.to_owned());
         Box::pin(async move {
-            let parts: Vec<Bytes> = request.collect().await;
             let unreachable =
                 |reason: &str| LinkError::Unreachable { node, address: address.clone(), reason: reason.to_owned() };
             let no_answer =
                 |reason: &str| LinkError::NoAnswer { node, address: address.clone(), reason: reason.to_owned() };
+            let parts: Vec<Bytes> = request.try_collect().await.map_err(|reason| no_answer(&reason))?;
             let (sender, answer) = oneshot::channel();
             {
                 let world = world.upgrade().ok_or_else(|| unreachable("the run is over"))?;

@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::{
     Link, LinkError, Method, Parts,
     batching::{Awaited, Hold, batched},
+    transfer::{LARGE_BYTES, Progress, Transfer, time_to_store},
     whole, wire,
 };
 use crate::{
@@ -35,13 +36,13 @@ use crate::{
     snapshot::SnapshotData,
 };
 
-/// The timeout of a request with entries. Openraft gives less time, and would send the entries again while they are still on their way.
+/// How long a follower may be silent about entries. Openraft gives less time, and would send them again while they are on their way.
 const APPEND_WITHIN: Duration = Duration::from_secs(10);
 /// Up to this length, in bytes, a message is sent apart from large ones.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 /// The timeout for telling a node that it lacks entries.
 const TELL_WITHIN: Duration = Duration::from_secs(5);
-/// The timeout of a whole snapshot, with a second more for each MiB.
+/// How long a follower may take to make room for a snapshot, or to store a small one.
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(600);
 /// The most parts of a snapshot that wait for the network.
 const PARTS_WAITING: usize = 4;
@@ -57,6 +58,7 @@ pub struct Network {
     /// Knows the present addresses of nodes; set once Raft has started. Openraft keeps a client when its node has moved.
     pub raft: Arc<OnceLock<Raft>>,
     pub(crate) awaited: Arc<Awaited>,
+    pub(crate) progress: Arc<Progress>,
 }
 
 /// The client of one peer.
@@ -67,25 +69,33 @@ pub struct Peer {
     link: Option<Arc<dyn Link>>,
     raft: Arc<OnceLock<Raft>>,
     awaited: watch::Receiver<u64>,
+    progress: Arc<Progress>,
 }
 
 impl Peer {
-    async fn ask(&self, method: Method, request: Parts, within: Duration) -> Result<Bytes, LinkError> {
-        match &self.link {
-            Some(link) => {
-                let now = self.raft.get().and_then(|raft| address(raft, self.id));
-                link.call(self.id, now.as_ref().unwrap_or(&self.address), method, request, within).await
-            }
-            None => Err(LinkError::Unreachable {
-                node: self.id,
-                address: self.address.clone(),
-                reason: "this node has no cluster address".to_owned(),
-            }),
+    fn present_address(&self) -> String {
+        self.raft.get().and_then(|raft| address(raft, self.id)).unwrap_or_else(|| self.address.clone())
+    }
+
+    /// Sends a request of so many bytes. For a large one, `within` limits only a silence.
+    async fn ask(&self, method: Method, request: Parts, bytes: u64, within: Duration) -> Result<Bytes, LinkError> {
+        let address = self.present_address();
+        let Some(link) = self.link.as_deref() else {
+            let reason = "this node has no cluster address".to_owned();
+            return Err(LinkError::Unreachable { node: self.id, address, reason });
+        };
+        if bytes <= LARGE_BYTES as u64 && method != Method::Snapshot {
+            return link.call(self.id, &address, method, request, within).await;
         }
+
+        let patience = within + time_to_store(bytes);
+        let progress = (method == Method::Append).then_some(&*self.progress);
+        Transfer { link, node: self.id, address: &address, method, patience, progress }.send(request).await
     }
 
     async fn call(&self, method: Method, request: Vec<u8>, within: Duration) -> Result<Bytes, RPCError<TypeConfig>> {
-        self.ask(method, whole(request), within).await.map_err(|error| match &error {
+        let bytes = request.len() as u64;
+        self.ask(method, whole(request), bytes, within).await.map_err(|error| match &error {
             // For this error openraft waits a little before it tries again.
             LinkError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(&error)),
             LinkError::NoAnswer { .. } | LinkError::NotMember { .. } | LinkError::Unanswered(_) => {
@@ -110,7 +120,7 @@ impl Peer {
     /// Tells the peer that it lacks entries. This is a task of its own, since the caller may stop waiting.
     fn tell_reverted(&self) {
         let Some(link) = self.link.clone() else { return };
-        let address = self.raft.get().and_then(|raft| address(raft, self.id)).unwrap_or_else(|| self.address.clone());
+        let address = self.present_address();
         let id = self.id;
         // If this fails, the next heartbeat leads here again.
         machine::spawn(async move {
@@ -162,7 +172,7 @@ fn stream_snapshot(snapshot: SnapshotOf<TypeConfig, SnapshotData>) -> (Parts, on
 
     let (sender, mut receiver) = mpsc::channel(PARTS_WAITING);
     tokio::task::spawn_blocking(move || send(&mut Pipe(sender)));
-    (Box::pin(futures_util::stream::poll_fn(move |context| receiver.poll_recv(context))), damage)
+    (Box::pin(futures_util::stream::poll_fn(move |context| receiver.poll_recv(context)).map(Ok)), damage)
 }
 
 fn unreadable(reason: String) -> RPCError<TypeConfig> {
@@ -179,6 +189,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             link: self.link.clone(),
             raft: self.raft.clone(),
             awaited: self.awaited.subscribe(target),
+            progress: self.progress.clone(),
         }
     }
 }
@@ -249,13 +260,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let head = Bytes::from(wire::only_vote(&vote));
-        let within = SNAPSHOT_WITHIN + Duration::from_secs(snapshot.snapshot.file_bytes() >> 20);
+        let bytes = snapshot.snapshot.file_bytes();
         let (parts, damage) = stream_snapshot(snapshot);
-        let parts = futures_util::stream::once(std::future::ready(head)).chain(parts);
+        let parts = futures_util::stream::once(std::future::ready(Ok(head))).chain(parts);
         let answer = tokio::select! {
             biased;
             Ok(error) = damage => return Err(StorageError::read_snapshot(None, TypeConfig::err_from_error(&error)).into()),
-            answer = self.ask(Method::Snapshot, Box::pin(parts), within) => answer,
+            answer = self.ask(Method::Snapshot, Box::pin(parts), bytes, SNAPSHOT_WITHIN) => answer,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         let answer = answer.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
@@ -295,7 +306,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_asked_grants_nothing() {
-        let mut peer = Network { link: None, raft: Arc::default(), awaited: Arc::default() }
+        let mut peer = Network { link: None, raft: Arc::default(), awaited: Arc::default(), progress: Arc::default() }
             .new_client(9, &BasicNode::new(""))
             .await;
         let request = || VoteRequest::new(Vote::new(3, 1), None);

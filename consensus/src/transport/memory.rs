@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -106,7 +106,7 @@ impl Link for Port {
                 return Err(unreachable("another node answers there"));
             }
             let no_answer = |reason: String| LinkError::NoAnswer { node, address: address.clone(), reason };
-            let answer = tokio::time::timeout(within, target.answer(source, method, Box::pin(request.map(Ok)))).await;
+            let answer = tokio::time::timeout(within, target.answer(source, method, request)).await;
             let mut answer = answer.map_err(|_| no_answer("timeout".to_owned()))?.map_err(|error| match error {
                 Error::Unanswered(why) => LinkError::Unanswered(why),
                 error => no_answer(error.to_string()),

@@ -12,7 +12,7 @@ use openraft::{Snapshot, async_runtime::WatchReceiver};
 use prost::Message;
 use tokio::sync::mpsc;
 
-use super::{Method, RequestStream, wire};
+use super::{Method, Parts, transfer::LARGE_BYTES, wire};
 use crate::{
     command::Command,
     error::Error,
@@ -33,16 +33,32 @@ impl Replica {
     /// # Errors
     /// [`Error::Invalid`] if the request is malformed or not that node's to make, [`Error::NotMember`] if only members may make it;
     /// else what keeps this node from answering.
-    pub async fn answer(&self, from: u64, method: Method, request: RequestStream) -> Result<Bytes, Error> {
+    pub async fn answer(&self, from: u64, method: Method, request: Parts) -> Result<Bytes, Error> {
         self.is_for(from, method)?;
         let answer = match method {
             Method::Snapshot => self.answer_snapshot(from, request).await?,
             _ => {
-                let request = collect(request, method.bytes_max()).await?;
+                let request = collect(self.noting_progress(method, request), method.bytes_max()).await?;
                 self.answer_whole(from, method, request).await?
             }
         };
         Ok(answer.into())
+    }
+
+    /// This node's proposals wait for as long as a large entry keeps arriving.
+    fn noting_progress(&self, method: Method, request: Parts) -> Parts {
+        if method != Method::Append {
+            return request;
+        }
+
+        let progress = self.inner.progress.clone();
+        let mut bytes = 0;
+        Box::pin(request.inspect(move |part| {
+            bytes += part.as_ref().map_or(0, Bytes::len);
+            if bytes > LARGE_BYTES {
+                progress.note();
+            }
+        }))
     }
 
     /// Checks whether the node may make this request. Raft's own messages are taken from any node of the cluster, as this one may learn late
@@ -53,7 +69,7 @@ impl Replica {
             Method::Snapshot | Method::TransferLeader => true,
             Method::Propose | Method::Confirm | Method::Change | Method::Members => false,
             Method::Status | Method::Inspect | Method::Reverted | Method::Accounts | Method::Conversations => false,
-            Method::Slots | Method::Loads => false,
+            Method::Slots | Method::Loads | Method::Echo(_) => false,
         };
         if is_raft {
             return Ok(());
@@ -124,7 +140,7 @@ impl Replica {
                 self.change_here(wanted).await?.encode_to_vec()
             }
             Method::Members => self.members_here().encode_to_vec(),
-            Method::Status => {
+            Method::Status | Method::Echo(_) => {
                 self.hear_greeting(from, &wire::message(&request).unwrap_or_default());
                 self.status_here().encode_to_vec()
             }
@@ -143,7 +159,7 @@ impl Replica {
         })
     }
 
-    async fn answer_snapshot(&self, from: u64, mut request: RequestStream) -> Result<Vec<u8>, Error> {
+    async fn answer_snapshot(&self, from: u64, mut request: Parts) -> Result<Vec<u8>, Error> {
         let cut = || invalid("the snapshot is cut off".to_owned());
         let head = request.next().await.ok_or_else(cut)?.map_err(invalid)?;
         let vote = wire::read_only_vote(&head).map_err(invalid)?;
@@ -167,7 +183,7 @@ impl Replica {
 
 /// Reads a snapshot on another thread while it arrives.
 async fn read_snapshot(
-    mut request: RequestStream,
+    mut request: Parts,
     known: Arc<State>,
     directory: PathBuf,
 ) -> Result<(SnapshotMeta, State), Error> {
@@ -197,7 +213,7 @@ fn is_from(from: u64, vote: &Vote) -> Result<(), Error> {
     Err(invalid(format!("node {from:016x} speaks in the name of node {claimed:016x}")))
 }
 
-async fn collect(mut request: RequestStream, bytes_max: usize) -> Result<Bytes, Error> {
+async fn collect(mut request: Parts, bytes_max: usize) -> Result<Bytes, Error> {
     let Some(first) = request.next().await else { return Ok(Bytes::new()) };
     let first = first.map_err(invalid)?;
     let mut all = Vec::new();

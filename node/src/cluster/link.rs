@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex as StdMutex, OnceLock},
@@ -24,7 +23,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use octelium_consensus::{
     question::Unanswered,
     spawn::boxed,
-    transport::{CONVERSATIONS_BYTES_MAX, Link, LinkError, Method, Parts},
+    transport::{CONVERSATIONS_BYTES_MAX, Lane, Link, LinkError, Method, Parts},
 };
 use octelium_proxy::upstream::forward::{resolver::RESOLVER, tcp};
 use rustls::{
@@ -68,7 +67,7 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// A node that answers no PING for so long is gone.
 const ALIVE_EVERY: Duration = Duration::from_secs(2);
 
-type Sending = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
+type Sending = StreamBody<BoxStream<'static, Result<Frame<Bytes>, String>>>;
 type Sender = http2::SendRequest<Sending>;
 
 /// Finds a member's present IP address without DNS, if it can.
@@ -103,7 +102,6 @@ struct Inner {
 struct Peer {
     urgent: SharedConnection<Sender>,
     large: SharedConnection<Sender>,
-    /// Callers decide how much this one carries, so Raft doesn't share it.
     conversations: SharedConnection<Sender>,
 }
 
@@ -194,10 +192,10 @@ impl Inner {
 
     async fn sender(self: &Arc<Self>, node: u64, address: &str, method: Method) -> Result<Sender, String> {
         let peer = self.peer(node, address);
-        let connection = match method {
-            Method::Append | Method::Snapshot => peer.large,
-            Method::Conversations => peer.conversations,
-            _ => peer.urgent,
+        let connection = match method.lane() {
+            Lane::Urgent => peer.urgent,
+            Lane::Large => peer.large,
+            Lane::Conversations => peer.conversations,
         };
         let connect = || self.clone().connect(node, address.to_owned()).boxed();
         connection.get(|sender| !sender.is_closed(), connect).await
@@ -340,7 +338,7 @@ impl Link for TlsLink {
                 .await
                 .map_err(|_| unreachable("its connection is busy".to_owned()))?
                 .map_err(|error| unreachable(error.to_string()))?;
-            let parts = request.map(|part| Ok(Frame::data(part)));
+            let parts = request.map(|part| part.map(Frame::data));
             let request = Request::post(format!("https://node/{}", method.name()))
                 .header(NODE, format!("{:016x}", inner.node))
                 .header(INCARNATION, incarnation.to_string())

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use octelium_consensus::{
     Peers, Start,
     transport::{Link, LinkError, Method, Parts},
@@ -39,7 +39,7 @@ impl Link for Port {
         let lost = LinkError::NoAnswer { node, address: address.to_owned(), reason: "it is down".to_owned() };
         Box::pin(async move {
             let Some((from, to)) = ends else { return Err(lost) };
-            to.answer(from, method, Box::pin(request.map(Ok))).await.map_err(|_| lost)
+            to.answer(from, method, request).await.map_err(|_| lost)
         })
     }
 }
