@@ -410,13 +410,14 @@ impl Replica {
         Box::pin(async move {
             let (peers, (node, at)) = (self.inner.peers.as_ref()?, target?);
             let within = deadline.saturating_duration_since(Instant::now());
+            let address = self.inner.contacts.address(node, &at.addr);
             if request.len() <= LARGE_BYTES {
-                return Some(peers.link.call(node, &at.addr, method, whole(request), within).await);
+                return Some(peers.link.call(node, &address, method, whole(request), within).await);
             }
 
             let patience = within + time_to_store(request.len() as u64);
             let progress = (method == Method::Propose).then_some(&*self.inner.progress);
-            let transfer = Transfer { link: &*peers.link, node, address: &at.addr, method, patience, progress };
+            let transfer = Transfer { link: &*peers.link, node, address: &address, method, patience, progress };
             Some(transfer.send(whole(request)).await)
         })
     }

@@ -1,5 +1,7 @@
 //! The members of the group: who they are, how they are, and how they change. The leader keeps the right ones voting.
 
+pub(crate) mod handover;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Weak,
@@ -28,7 +30,7 @@ use crate::{
 /// A group has no more members.
 pub const MEMBERS_MAX: usize = 64;
 /// An address is no longer.
-const ADDRESS_BYTES_MAX: usize = 300;
+pub(crate) const ADDRESS_BYTES_MAX: usize = 300;
 /// Who was silent for longer isn't counted on. Between regions two heartbeats in a row may be late.
 const LIVE_WITHIN: Duration = Duration::from_secs(3);
 /// Who lacks no more entries has caught up.
@@ -204,11 +206,12 @@ impl Replica {
 
     pub(crate) async fn ask_status(&self, member: &Member) -> Result<wire::Status, StatusError> {
         Ok(match member.id == self.inner.node_id {
-            true => self.status_here(),
+            true => self.status_with_check(),
             false => {
                 let target = Some((member.id, BasicNode::new(&member.address)));
                 let deadline = Instant::now() + STATUS_WITHIN;
-                let answer = self.send(target, Method::Status, Vec::new(), deadline).await;
+                let request = wire::Greeting { wants_check: true, ..Default::default() }.encode_to_vec();
+                let answer = self.send(target, Method::Status, request, deadline).await;
                 let answer =
                     answer.ok_or_else(|| StatusError::Other("this node has no cluster address".to_owned()))??;
                 let status: wire::Status = wire::message(&answer).map_err(StatusError::Other)?;
@@ -216,6 +219,12 @@ impl Replica {
                 status
             }
         })
+    }
+
+    /// Greetings go without the check, since they are many.
+    pub(crate) fn status_with_check(&self) -> wire::Status {
+        let unreached = self.inner.contacts.unreached().into_iter().map(|unreached| unreached.node).collect();
+        wire::Status { check: Some(wire::Check { unreached }), ..self.status_here() }
     }
 
     pub(crate) fn status_here(&self) -> wire::Status {
@@ -233,7 +242,14 @@ impl Replica {
             is_stopping: self.has_announced_stop(self.inner.node_id),
             level: Level::CURRENT.0,
             zone: self.zone_of(self.inner.node_id),
+            address: self.own_address(),
+            check: None,
         }
+    }
+
+    /// Empty without peers.
+    pub(crate) fn own_address(&self) -> String {
+        self.inner.peers.as_ref().map(|peers| peers.address.clone()).unwrap_or_default()
     }
 
     /// Tells how to learn by which log entry requests are decided.
@@ -243,17 +259,22 @@ impl Replica {
 
     /// Lets all that vote hear this node. Returns who answered, whatever they said.
     pub async fn greet(&self) -> Vec<u64> {
-        let voters =
-            self.known_members().into_iter().filter(|member| member.is_voter && member.id != self.inner.node_id);
+        let members = self.known_members();
+        self.inner.contacts.retain(&members);
+
+        let voters = members.into_iter().filter(|member| member.is_voter && member.id != self.inner.node_id);
         let greeting = voters.map(async |member| {
-            if self.inner.rounds.has_just_asked(member.id) && !self.has_announced_stop(self.inner.node_id) {
-                return Some(member.id);
+            let sent = Instant::now();
+            let mut failure = None;
+            if !self.inner.rounds.has_just_asked(member.id) || self.has_announced_stop(self.inner.node_id) {
+                let target = Some((member.id, BasicNode::new(&member.address)));
+                let answer = self.send(target, Method::Status, self.greeting().encode_to_vec(), sent + GREET_WITHIN);
+                failure = answer.await?.err().map(LinkError::into_reason);
             }
 
-            let target = Some((member.id, BasicNode::new(&member.address)));
-            let answer =
-                self.send(target, Method::Status, self.greeting().encode_to_vec(), Instant::now() + GREET_WITHIN).await;
-            matches!(answer, Some(Ok(_))).then_some(member.id)
+            let has_answered = failure.is_none();
+            self.inner.contacts.note_greeting(member.id, sent, failure);
+            has_answered.then_some(member.id)
         });
         futures_util::future::join_all(greeting).await.into_iter().flatten().collect()
     }
@@ -429,7 +450,7 @@ impl Replica {
             let silent = if is_self { Some(Duration::ZERO) } else { answered.map(|answered| answered.elapsed()) };
             wire::Member {
                 id: *id,
-                address: node.addr.clone(),
+                address: self.inner.contacts.address(*id, &node.addr),
                 zone: self.zone_of(*id).unwrap_or_default(),
                 is_voter: voters.contains(id),
                 is_leader: metrics.current_leader == Some(*id),
@@ -477,8 +498,8 @@ impl Replica {
             ));
         }
         let nodes = BTreeMap::from([(id, BasicNode::new(&address))]);
-        match members.iter().find(|member| member.id == id) {
-            Some(member) if member.address == address => Ok(()),
+        match self.node(id) {
+            Some(in_log) if in_log.addr == address => Ok(()),
             Some(_) => self.change_members(ChangeMembers::SetNodes(nodes)).await,
             None if members.len() >= MEMBERS_MAX => refuse(format!("a cluster has at most {MEMBERS_MAX} nodes")),
             None => self.change_members(ChangeMembers::AddNodes(nodes)).await,
@@ -564,14 +585,20 @@ impl Replica {
         self.ask_status(&member).await.is_ok_and(|status| !status.is_disk_full)
     }
 
-    /// The voter that could lead at once.
-    fn successor(&self) -> Option<u64> {
-        let members = self.members_here().members;
-        let others = members.iter().filter(|member| {
+    /// The voters that could lead at once.
+    fn successors(&self) -> Vec<wire::Member> {
+        let mut members = self.members_here().members;
+        members.retain(|member| {
             let may_lead = member.id != self.inner.node_id && member.is_voter && !member.is_drained;
             may_lead && is_live(member) && is_caught_up(member) && !self.is_stopping(member.id)
         });
-        others.max_by_key(|member| (!self.is_leaving(member.id), member.matched)).map(|member| member.id)
+        members
+    }
+
+    /// The best of them.
+    fn successor(&self) -> Option<u64> {
+        let successors = self.successors().into_iter();
+        successors.max_by_key(|member| (!self.is_leaving(member.id), member.matched)).map(|member| member.id)
     }
 
     /// Lets one of `voters` lead, which then takes this node's vote away. If none of them could, they get their votes first.

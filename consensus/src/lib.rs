@@ -21,6 +21,7 @@ pub mod tick;
 pub mod transport;
 
 mod compaction;
+mod contacts;
 mod directory;
 mod disk_space;
 mod durable;

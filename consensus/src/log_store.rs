@@ -150,6 +150,11 @@ impl Shared {
         self.index.lock().last()
     }
 
+    /// The last entry that is known to be committed.
+    pub fn committed(&self) -> Option<LogId> {
+        self.index.lock().last_committed()
+    }
+
     /// The bytes of all entries after this index.
     pub fn bytes_after(&self, index: u64) -> u64 {
         self.index.lock().bytes_after(index)

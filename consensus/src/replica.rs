@@ -14,7 +14,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{
+    FutureExt,
+    future::{join, join_all},
+};
 use octelium_api::level::Level;
 use openraft::{
     BasicNode, Config, ServerState, SnapshotPolicy,
@@ -26,10 +29,11 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{
     compaction::Compaction,
+    contacts::Contacts,
     directory::Directory,
     disk_space,
     error::Error,
-    group::StatusError,
+    group::{StatusError, handover},
     log_clock::LogClock,
     log_store::{self, disk::Disk},
     machine,
@@ -84,6 +88,8 @@ pub struct Peers {
     pub link: Arc<dyn Link>,
     /// Where others reach this node.
     pub address: String,
+    /// Where to look for members that aren't at their known addresses.
+    pub seeds: Vec<String>,
     /// So many nodes vote at most.
     pub seats: usize,
     /// After so long a silence a voter's seat is given to another node.
@@ -138,6 +144,8 @@ pub(crate) struct Inner {
     pub rounds: crate::freshness::rounds::Rounds,
     pub awaited: Arc<Awaited>,
     pub progress: Arc<Progress>,
+    pub contacts: Arc<Contacts>,
+    pub stall: Mutex<Option<handover::Stall>>,
     /// Large commands enter the log one at a time, so that a small one waits behind one of them at most.
     pub large_write: tokio::sync::Mutex<()>,
     /// The level that each member last reported.
@@ -236,7 +244,14 @@ impl Replica {
         let link = options.peers.as_ref().map(|peers| peers.link.clone());
         let awaited = Arc::new(Awaited::default());
         let progress = Arc::new(Progress::default());
-        let network = Network { link, raft: known.clone(), awaited: awaited.clone(), progress: progress.clone() };
+        let contacts = Arc::new(Contacts::default());
+        let network = Network {
+            link,
+            raft: known.clone(),
+            awaited: awaited.clone(),
+            progress: progress.clone(),
+            contacts: contacts.clone(),
+        };
         let raft = match Raft::new(node_id, Arc::new(config(&options)), network, log.store, machine).await {
             Ok(raft) => raft,
             Err(error) => {
@@ -269,6 +284,8 @@ impl Replica {
                 rounds: Default::default(),
                 awaited,
                 progress,
+                contacts,
+                stall: Mutex::default(),
                 large_write: tokio::sync::Mutex::new(()),
                 levels: Mutex::default(),
                 receiving: tokio::sync::Mutex::new(()),
@@ -330,8 +347,9 @@ impl Replica {
         if self.inner.peers.is_some() {
             let (inner, failed) = (Arc::downgrade(&self.inner), self.inner.storage.failed.clone());
             let keeper = async move {
-                if AssertUnwindSafe(crate::group::keep(inner)).catch_unwind().await.is_err() {
-                    failed.send_replace(Some("the task that chooses the voters panicked".to_owned()));
+                let keeping = join(crate::group::keep(inner.clone()), handover::watch(inner));
+                if AssertUnwindSafe(keeping).catch_unwind().await.is_err() {
+                    failed.send_replace(Some("the task that chooses the voters and the leader panicked".to_owned()));
                 }
             };
             // Ended by `close`, or when the last handle is gone.

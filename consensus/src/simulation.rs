@@ -41,6 +41,8 @@ pub enum InjectedBug {
     UntoldZone,
     /// A transfer has ten seconds, whatever its size.
     FixedDeadline,
+    /// A leader never hands over by itself.
+    StubbornLeader,
 }
 
 /// One boot of a machine, which outlasts its processes.

@@ -51,11 +51,13 @@ impl Replica {
     pub(crate) fn greeting(&self) -> Greeting {
         let up_millis = u64::try_from(self.inner.started.elapsed().as_millis()).ok();
         let zone = self.zone_of(self.inner.node_id);
-        Greeting { is_stopping: self.has_announced_stop(self.inner.node_id), up_millis, zone, accepts_age: false }
+        let is_stopping = self.has_announced_stop(self.inner.node_id);
+        Greeting { is_stopping, up_millis, zone, address: self.own_address(), ..Greeting::default() }
     }
 
     pub(crate) fn hear_greeting(&self, from: u64, greeting: &Greeting) {
         self.inner.stops.note(from, greeting);
         self.note_zone(from, greeting.zone.as_deref());
+        self.note_address(from, &greeting.address);
     }
 }

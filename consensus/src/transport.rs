@@ -76,6 +76,8 @@ pub enum Method {
     Loads,
     /// Its answer shows that all before it in this lane has arrived. Its receiver sees [`Self::Status`].
     Echo(Lane),
+    /// It gets a new connection, which ends with it. Its receiver sees [`Self::Status`].
+    Dial,
 }
 
 impl Method {
@@ -111,7 +113,7 @@ impl Method {
             Self::Confirm => "confirm",
             Self::Change => "change",
             Self::Members => "members",
-            Self::Status | Self::Echo(_) => "status",
+            Self::Status | Self::Echo(_) | Self::Dial => "status",
             Self::Inspect => "inspect",
             Self::Reverted => "reverted",
             Self::Accounts => "accounts",

@@ -200,6 +200,7 @@ impl ClusterStart {
         options.peers = Some(Peers {
             link: Arc::new(self.link.clone()),
             address: self.address.clone(),
+            seeds: self.settings.gossip_seeds.clone(),
             seats: self.settings.voters_max,
             voter_grace: self.settings.voter_grace,
         });

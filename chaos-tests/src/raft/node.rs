@@ -163,6 +163,7 @@ fn boot(world: &Shared, number: usize, start: Start) -> (Machine, Options) {
     let peers = Peers {
         link: Arc::new(Port { world: Arc::downgrade(world), from: number }),
         address: address(number),
+        seeds: Vec::new(),
         seats: 5,
         voter_grace: VOTER_GRACE,
     };

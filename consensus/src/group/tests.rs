@@ -41,6 +41,7 @@ impl Cluster {
         let peers = Peers {
             link: self.switch.link(&address(number)),
             address: address(number),
+            seeds: Vec::new(),
             seats: 5,
             voter_grace: Duration::from_secs(3),
         };

@@ -76,6 +76,11 @@ impl Index {
         self.slots.back().map(|slot| slot.log_id).or(self.purged)
     }
 
+    /// What a snapshot has replaced was committed too.
+    pub fn last_committed(&self) -> Option<LogId> {
+        self.committed.max(self.purged)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }

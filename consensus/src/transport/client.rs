@@ -30,6 +30,7 @@ use super::{
     whole, wire,
 };
 use crate::{
+    contacts::Contacts,
     error::Error,
     machine,
     raft::{LogId, Raft, TypeConfig, Vote},
@@ -52,6 +53,7 @@ const BATCHED_MEMBERS_MIN: usize = 4;
 type Responses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Makes the clients of peers for openraft. Without a link every peer is unreachable.
+#[derive(Default)]
 pub struct Network {
     /// Carries requests.
     pub link: Option<Arc<dyn Link>>,
@@ -59,6 +61,7 @@ pub struct Network {
     pub raft: Arc<OnceLock<Raft>>,
     pub(crate) awaited: Arc<Awaited>,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) contacts: Arc<Contacts>,
 }
 
 /// The client of one peer.
@@ -70,11 +73,13 @@ pub struct Peer {
     raft: Arc<OnceLock<Raft>>,
     awaited: watch::Receiver<u64>,
     progress: Arc<Progress>,
+    contacts: Arc<Contacts>,
 }
 
 impl Peer {
     fn present_address(&self) -> String {
-        self.raft.get().and_then(|raft| address(raft, self.id)).unwrap_or_else(|| self.address.clone())
+        let in_log = self.raft.get().and_then(|raft| address(raft, self.id));
+        self.contacts.address(self.id, in_log.as_ref().unwrap_or(&self.address))
     }
 
     /// Sends a request of so many bytes. For a large one, `within` limits only a silence.
@@ -190,6 +195,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             raft: self.raft.clone(),
             awaited: self.awaited.subscribe(target),
             progress: self.progress.clone(),
+            contacts: self.contacts.clone(),
         }
     }
 }
@@ -306,9 +312,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_that_cannot_be_asked_grants_nothing() {
-        let mut peer = Network { link: None, raft: Arc::default(), awaited: Arc::default(), progress: Arc::default() }
-            .new_client(9, &BasicNode::new(""))
-            .await;
+        let mut peer = Network::default().new_client(9, &BasicNode::new("")).await;
         let request = || VoteRequest::new(Vote::new(3, 1), None);
         let option = || RPCOption::new(Duration::from_secs(1));
         let answers = [

@@ -35,6 +35,7 @@ impl Replica {
     /// else what keeps this node from answering.
     pub async fn answer(&self, from: u64, method: Method, request: Parts) -> Result<Bytes, Error> {
         self.is_for(from, method)?;
+        self.inner.contacts.note_request(from);
         let answer = match method {
             Method::Snapshot => self.answer_snapshot(from, request).await?,
             _ => {
@@ -69,7 +70,7 @@ impl Replica {
             Method::Snapshot | Method::TransferLeader => true,
             Method::Propose | Method::Confirm | Method::Change | Method::Members => false,
             Method::Status | Method::Inspect | Method::Reverted | Method::Accounts | Method::Conversations => false,
-            Method::Slots | Method::Loads | Method::Echo(_) => false,
+            Method::Slots | Method::Loads | Method::Echo(_) | Method::Dial => false,
         };
         if is_raft {
             return Ok(());
@@ -140,9 +141,10 @@ impl Replica {
                 self.change_here(wanted).await?.encode_to_vec()
             }
             Method::Members => self.members_here().encode_to_vec(),
-            Method::Status | Method::Echo(_) => {
-                self.hear_greeting(from, &wire::message(&request).unwrap_or_default());
-                self.status_here().encode_to_vec()
+            Method::Status | Method::Echo(_) | Method::Dial => {
+                let greeting: wire::Greeting = wire::message(&request).unwrap_or_default();
+                self.hear_greeting(from, &greeting);
+                if greeting.wants_check { self.status_with_check() } else { self.status_here() }.encode_to_vec()
             }
             Method::Inspect => self.answer_question(request).await.map_err(Error::Unanswered)?,
             Method::Accounts => Excerpt::of(&self.state(), &wire::message(&request).map_err(invalid)?).encode_to_vec(),

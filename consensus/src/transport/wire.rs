@@ -224,6 +224,19 @@ pub struct Status {
     pub zone: Option<String>,
     #[prost(bool, tag = "15")]
     pub is_disk_full: bool,
+    /// Where it listens now. Since level 26, as is the check.
+    #[prost(string, tag = "16")]
+    pub address: String,
+    #[prost(message, optional, tag = "17")]
+    pub check: Option<Check>,
+}
+
+/// What a node has found out about itself.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Check {
+    /// The voters that don't answer its greetings.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub unreached: Vec<u64>,
 }
 
 /// What a node may say of itself when it asks for a [`Status`] or a [`Confirmed`]. Older versions neither send nor read it.
@@ -238,6 +251,12 @@ pub struct Greeting {
     /// It takes a [`Confirmed`] that has an age.
     #[prost(bool, tag = "4")]
     pub accepts_age: bool,
+    /// Where it listens now. Since level 26, as is all that follows.
+    #[prost(string, tag = "5")]
+    pub address: String,
+    /// The [`Status`] is to have a [`Check`].
+    #[prost(bool, tag = "6")]
+    pub wants_check: bool,
 }
 
 fn read<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {

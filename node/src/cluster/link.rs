@@ -191,6 +191,10 @@ impl Inner {
     }
 
     async fn sender(self: &Arc<Self>, node: u64, address: &str, method: Method) -> Result<Sender, String> {
+        if method == Method::Dial {
+            return self.open(node, address).await;
+        }
+
         let peer = self.peer(node, address);
         let connection = match method.lane() {
             Lane::Urgent => peer.urgent,
@@ -213,13 +217,17 @@ impl Inner {
         Ok(select_ok([attempt(ip.to_string()), by_name]).await?.0)
     }
 
-    async fn connect(self: Arc<Self>, node: u64, address: String) -> Result<Sender, String> {
-        let began = Instant::now();
-        let connecting = async { begin_http2(self.secure(self.config.load_full(), node, &address).await?).await };
-        let made = match tokio::time::timeout(CONNECT_WITHIN, connecting).await {
+    async fn open(&self, node: u64, address: &str) -> Result<Sender, String> {
+        let connecting = async { begin_http2(self.secure(self.config.load_full(), node, address).await?).await };
+        match tokio::time::timeout(CONNECT_WITHIN, connecting).await {
             Ok(made) => made.map_err(|error| format!("{error:#}")),
             Err(_) => Err(format!("no answer within {} s", CONNECT_WITHIN.as_secs())),
-        };
+        }
+    }
+
+    async fn connect(self: Arc<Self>, node: u64, address: String) -> Result<Sender, String> {
+        let began = Instant::now();
+        let made = self.open(node, &address).await;
         self.note(node, &address, began, made.as_ref().err());
         made
     }

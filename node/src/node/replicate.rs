@@ -49,6 +49,7 @@ pub(crate) async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Ta
         tasks.restarting("contacts", (replica.clone(), served.contacts.clone()), |(replica, contacts)| {
             cluster::contacts::keep(replica, contacts)
         });
+        tasks.restarting("voter_search", replica.clone(), Replica::search_voters);
     }
     let duplicate_node = async {
         match &entering {

@@ -48,7 +48,7 @@ async fn three(switch: &Switch) -> Vec<Node> {
     let mut nodes = Vec::<Node>::new();
     for address in ["0", "1", "2"].map(str::to_owned) {
         let (directory, link) = (tempfile::tempdir().unwrap(), Arc::new(Port(switch.clone(), address.clone())));
-        let peers = Some(Peers { link, address: address.clone(), seats: 3, voter_grace: MINUTE });
+        let peers = Some(Peers { link, address: address.clone(), seeds: Vec::new(), seats: 3, voter_grace: MINUTE });
         let start = if nodes.is_empty() { Start::Bootstrap } else { Start::Join };
         let replica = Replica::create(Options { peers, start, ..Options::new(directory.path()) }).await.unwrap();
         switch.lock().insert(address.clone(), replica.clone());
