@@ -4260,6 +4260,9 @@ pub struct Node {
     /// The zone that it last reported. Empty if it has none, or that isn't known.
     #[prost(string, tag = "22")]
     pub zone: ::prost::alloc::string::String,
+    /// What it has proved of its work. Absent if it doesn't answer, or its version is too old to check itself.
+    #[prost(message, optional, tag = "23")]
+    pub self_check: ::core::option::Option<SelfCheck>,
 }
 /// Nested message and enum types in `Node`.
 pub mod node {
@@ -4317,6 +4320,87 @@ impl ::prost::Name for Node {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.Node".into()
+    }
+}
+/// Every 45 seconds, a node commits an entry, dials its peers anew, rereads a part of its files, and compares a digest of its state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelfCheck {
+    /// What the checks of all nodes say about this one.
+    #[prost(enumeration = "self_check::Result", tag = "1")]
+    pub result: i32,
+    /// How long ago the least recent of its steps ended.
+    #[prost(uint64, tag = "2")]
+    pub age_seconds: u64,
+    /// Why it has failed or is blocked. The gravest comes first.
+    #[prost(string, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What to do about the first problem.
+    #[prost(string, tag = "4")]
+    pub remedy: ::prost::alloc::string::String,
+    /// The damage that it has found in its files in the last ten minutes, and what it did about it.
+    #[prost(string, repeated, tag = "5")]
+    pub damage: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `SelfCheck`.
+pub mod self_check {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Result {
+        Unset = 0,
+        /// Some step has no result yet.
+        Pending = 1,
+        /// All steps have passed. A connection that fails through another node's fault doesn't count.
+        Passed = 2,
+        /// The node is at fault, by its own steps or by those of the others.
+        Failed = 3,
+        /// It can't commit, through the fault of other nodes.
+        Blocked = 4,
+    }
+    impl Result {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "RESULT_UNSET",
+                Self::Pending => "PENDING",
+                Self::Passed => "PASSED",
+                Self::Failed => "FAILED",
+                Self::Blocked => "BLOCKED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "RESULT_UNSET" => Some(Self::Unset),
+                "PENDING" => Some(Self::Pending),
+                "PASSED" => Some(Self::Passed),
+                "FAILED" => Some(Self::Failed),
+                "BLOCKED" => Some(Self::Blocked),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for SelfCheck {
+    const NAME: &'static str = "SelfCheck";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.SelfCheck".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.SelfCheck".into()
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5447,7 +5531,7 @@ impl ::prost::Name for CheckDependenciesResponse {
 /// The result of one probe.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DependencyCheck {
-    /// `sealing-key`, `archive`, `identity-provider`, `guard`, `mcp-server` or `user-token`. `node` stands for a node that ran no probes.
+    /// `sealing-key`, `archive`, `identity-provider`, `guard`, `mcp-server` or `user-token`. `node` is a node's self-check.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// The ID of a node, the name of an IdentityProvider, or that of a Service followed by `/` and a part of it.

@@ -35,6 +35,8 @@ pub struct Command {
     pub lease_request: Option<LeaseRequest>,
     /// Only alone, in a command of version [`Command::VERSION_OF_ACCOUNTING`].
     pub accounting: Option<Accounting>,
+    /// Has every node compare this part of the state that follows with the others'.
+    pub sample: Option<crate::state::Sample>,
 }
 
 /// What a node says about requests to models; see [`crate::Replica::account`].
@@ -268,6 +270,7 @@ impl Command {
             requires: Vec::new(),
             lease_request: None,
             accounting: None,
+            sample: None,
         }
     }
 
@@ -351,6 +354,7 @@ impl Command {
                 .collect(),
             ask: self.lease_request.as_ref().map(Into::into),
             accounting: self.accounting.clone(),
+            sample: self.sample,
         }
         .encode_to_vec()
     }
@@ -373,6 +377,7 @@ impl Command {
                 .collect::<Result<_, String>>()?,
             lease_request: stored.ask.map(lease_request).transpose()?,
             accounting: stored.accounting,
+            sample: stored.sample,
         };
         command.check()?;
         Ok(command)
@@ -620,6 +625,7 @@ mod tests {
             requires: vec![Requirement { kind: Kind::Group, uid: "g".to_owned() }],
             lease_request: None,
             accounting: None,
+            sample: Some(crate::state::Sample { turn: 7, parts: 3 }),
         };
         assert_eq!(Command::decode(&command.encode()).as_ref(), Ok(&command));
     }

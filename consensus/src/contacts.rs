@@ -24,6 +24,8 @@ use crate::{
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
 /// A little longer than a link tries to connect, so that it tells why it couldn't.
 const DIAL_WITHIN: Duration = Duration::from_secs(6);
+/// A node that is heard later than this after its stop has been started again.
+const STOPS_WITHIN: Duration = Duration::from_secs(30);
 const SEARCH_EVERY: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -35,8 +37,8 @@ struct Contact {
     heard: Option<Instant>,
     failure: Option<Unreached>,
     moved: Option<Move>,
-    /// Why it has stopped for good.
-    stop_reason: Option<String>,
+    /// When and why it has stopped for good.
+    stop: Option<(Instant, &'static str)>,
 }
 
 /// A voter that doesn't answer this node's greetings.
@@ -55,7 +57,10 @@ struct Move {
 
 impl Contacts {
     pub fn note_request(&self, node: u64) {
-        self.0.lock().entry(node).or_default().heard = Some(Instant::now());
+        let mut contacts = self.0.lock();
+        let contact = contacts.entry(node).or_default();
+        contact.heard = Some(Instant::now());
+        contact.stop.take_if(|(at, _)| at.elapsed() > STOPS_WITHIN);
     }
 
     pub fn has_heard(&self, node: u64, within: Duration) -> bool {
@@ -83,12 +88,12 @@ impl Contacts {
         moved.filter(|moved| moved.from == in_log).map_or(in_log, |moved| &moved.to).to_owned()
     }
 
-    pub fn note_stop(&self, node: u64, reason: String) {
-        self.0.lock().entry(node).or_default().stop_reason = Some(reason);
+    pub fn note_stop(&self, node: u64, reason: &'static str) {
+        self.0.lock().entry(node).or_default().stop = Some((Instant::now(), reason));
     }
 
     pub fn stop_reason(&self, node: u64) -> Option<String> {
-        self.0.lock().get(&node)?.stop_reason.clone()
+        self.0.lock().get(&node)?.stop.map(|(_, reason)| reason.to_owned())
     }
 
     /// Forgets those that have left, and the greetings of those that aren't greeted any more.

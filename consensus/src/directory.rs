@@ -2,11 +2,12 @@
 
 use std::{
     fs::{self, DirBuilder, File, TryLockError},
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::{disk_space, durable, error::Error, form, log_store::disk::Disk, machine};
@@ -14,28 +15,36 @@ use crate::{disk_space, durable, error::Error, form, log_store::disk::Disk, mach
 const NODE_MAGIC: &[u8; 8] = b"octlnode";
 
 /// A locked data directory.
+#[derive(Clone)]
 pub struct Directory {
     path: PathBuf,
     lock: Arc<File>,
+    /// Takes the place of `lock` if that file has vanished.
+    new_lock: Arc<Mutex<Option<File>>>,
     node: form::NodeId,
+    /// As it was at the start.
+    place: Option<Place>,
+}
+
+/// Tells a directory that was emptied from one that was moved away, or whose volume is no longer mounted.
+#[derive(Clone, Copy, PartialEq)]
+struct Place {
+    device: u64,
+    parent_inode: u64,
+}
+
+impl Place {
+    fn of(path: &Path) -> Option<Self> {
+        let parent = std::path::absolute(path).ok()?.parent()?.metadata().ok()?;
+        Some(Self { device: path.metadata().map_or(parent.dev(), |own| own.dev()), parent_inode: parent.ino() })
+    }
 }
 
 impl Directory {
     /// Creates the directory if needed, locks it, removes half-written files and loads or makes the node id.
     pub fn open(disk: &Disk, path: &Path) -> Result<Self, Error> {
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io("create", path))?;
-        let lock_path = path.join("lock");
-        let lock = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(&lock_path)
-            .map_err(Error::io("open", &lock_path))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(Error::Locked { directory: path.to_owned() }),
-            Err(TryLockError::Error(error)) => return Err(Error::io("lock", &lock_path)(error)),
-        }
+        let lock = Arc::new(take_lock(path)?);
         remove_temporary(disk, path)?;
         disk_space::prepare(disk, path);
         let stored = stored(path)?;
@@ -44,7 +53,7 @@ impl Directory {
             Some(node) => node,
             None => form::NodeId { id: random_id()?, initialized: false },
         };
-        let directory = Self { path: path.to_owned(), lock: Arc::new(lock), node };
+        let directory = Self { path: path.to_owned(), lock, new_lock: Arc::default(), node, place: Place::of(path) };
         if is_new {
             directory.save(disk)?;
         }
@@ -75,9 +84,49 @@ impl Directory {
         Arc::clone(&self.lock)
     }
 
+    /// Closing the files isn't enough, since a child process may have them too.
+    pub fn unlock(&self) -> std::io::Result<()> {
+        self.new_lock.lock().take().map_or(Ok(()), |lock| lock.unlock()).and(self.lock.unlock())
+    }
+
+    /// Makes the directory, its lock and the node's id anew where they are gone or damaged. Returns what it found.
+    pub fn repair(&self, disk: &Disk) -> Result<Option<String>, Error> {
+        let path = &self.path;
+        let mut new_lock = self.new_lock.lock();
+        let has_lock = durable::is_at(new_lock.as_ref().unwrap_or(&self.lock), &path.join("lock"));
+        let has_id = stored(path).ok().flatten().is_some_and(|node| node.id == self.node.id);
+        if has_lock && has_id {
+            return Ok(None);
+        }
+        if Place::of(path) != self.place {
+            let reason = format!("`{}` was moved away, or its volume is no longer mounted", path.display());
+            return Err(Error::Failed { reason });
+        }
+
+        if !has_lock {
+            DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io("create", path))?;
+            durable::sync_directory(disk, &path.join("..")).map_err(Error::io("flush", path))?;
+            *new_lock = Some(take_lock(path)?);
+        }
+        self.save(disk)?;
+        let name = if has_id { "lock" } else { "node" };
+        Ok(Some(Error::damaged(path.join(name), 0, "it is gone, or isn't what was written").finding()))
+    }
+
     fn save(&self, disk: &Disk) -> Result<(), Error> {
         let path = self.path.join("node");
         durable::replace_checked(disk, &path, NODE_MAGIC, &self.node.encode_to_vec()).map_err(Error::io("write", path))
+    }
+}
+
+fn take_lock(directory: &Path) -> Result<File, Error> {
+    let path = directory.join("lock");
+    let lock =
+        File::options().create(true).truncate(false).write(true).open(&path).map_err(Error::io("open", &path))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(Error::Locked { directory: directory.to_owned() }),
+        Err(TryLockError::Error(error)) => Err(Error::io("lock", &path)(error)),
     }
 }
 

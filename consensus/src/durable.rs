@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{self, Read},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -44,6 +45,12 @@ pub fn sync_directory(disk: &Disk, directory: &Path) -> io::Result<()> {
     disk.sync_directory(directory)
 }
 
+/// Whether an open file is the one that has this name.
+pub fn is_at(file: &File, path: &Path) -> bool {
+    let both = file.metadata().ok().zip(path.metadata().ok());
+    both.is_some_and(|(open, named)| open.dev() == named.dev() && open.ino() == named.ino())
+}
+
 /// The name under which a file is written before it replaces `path`.
 fn temporary(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -76,7 +83,7 @@ pub fn read_checked(path: &Path, magic: &[u8; 8]) -> Result<Option<Vec<u8>>, Err
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(Error::io("open", path)(error)),
     };
-    let corrupt = |offset: usize, reason: String| Err(Error::corrupt(path, offset as u64, reason));
+    let corrupt = |offset: usize, reason: String| Err(Error::damaged(path, offset as u64, reason));
     if bytes.len() < HEAD_BYTES + CRC_BYTES {
         return corrupt(bytes.len(), "it is too short".to_owned());
     }
@@ -85,7 +92,7 @@ pub fn read_checked(path: &Path, magic: &[u8; 8]) -> Result<Option<Vec<u8>>, Err
     }
     let version = u32_at(&bytes, 8);
     if version != VERSION {
-        return corrupt(8, format!("it has version {version}, this program knows {VERSION}"));
+        return Err(Error::corrupt(path, 8, format!("it has version {version}, this program knows {VERSION}")));
     }
     if bytes.len() - HEAD_BYTES - CRC_BYTES != u32_at(&bytes, 12) as usize {
         return corrupt(12, "its length is wrong".to_owned());

@@ -11,9 +11,10 @@ pub enum Error {
     /// Two processes on one log would destroy it.
     #[error("the data directory `{}` is in use by another process", directory.display())]
     Locked { directory: PathBuf },
-    /// The node can't trust what it stored, and doesn't start: the help says what to do.
+    /// The node can't trust what it stored, and doesn't start: the help says what to do. Without `is_damage`, the file may be whole,
+    /// and of another version.
     #[error("`{}` is damaged at byte {offset}: {reason}; {help}", file.display())]
-    Corrupt { file: PathBuf, offset: u64, reason: String, help: &'static str },
+    Corrupt { file: PathBuf, offset: u64, reason: String, help: &'static str, is_damage: bool },
     /// The operating system refused.
     #[error("cannot {action} `{}`", path.display())]
     Io {
@@ -46,6 +47,12 @@ pub enum Error {
          what it had confirmed; empty the data directory and let the node join again as a new one"
     )]
     Reverted,
+    /// The node has stopped for good, since its state isn't that of its cluster. The reason says how to rejoin.
+    #[error("{reason}")]
+    Diverged { reason: String },
+    /// One of the two has lost entries that were committed. Neither takes the other's word until most voters have told which.
+    #[error("this node and the leader have committed different log entries: the disk of a node may have been put back")]
+    OtherHistory,
     /// The command can't enter the log; nothing was written.
     #[error("the command cannot be proposed: {reason}")]
     Invalid { reason: String },
@@ -89,6 +96,24 @@ impl Error {
     }
 
     pub(crate) fn corrupt(file: impl Into<PathBuf>, offset: u64, reason: impl Into<String>) -> Self {
-        Self::Corrupt { file: file.into(), offset, reason: reason.into(), help: RESTORE }
+        Self::Corrupt { file: file.into(), offset, reason: reason.into(), help: RESTORE, is_damage: false }
+    }
+
+    /// The file isn't what was written: a checksum is wrong, or a part is missing.
+    pub(crate) fn damaged(file: impl Into<PathBuf>, offset: u64, reason: impl Into<String>) -> Self {
+        Self::Corrupt { file: file.into(), offset, reason: reason.into(), help: RESTORE, is_damage: true }
+    }
+
+    /// The message with its cause, and without the help for a start.
+    pub(crate) fn finding(&self) -> String {
+        match self {
+            Self::Corrupt { file, offset: 0, reason, .. } => format!("`{}` is damaged: {reason}", file.display()),
+            Self::Corrupt { file, offset, reason, .. } => {
+                format!("`{}` is damaged at byte {offset}: {reason}", file.display())
+            }
+            Self::Io { source, .. } => format!("{self}: {source}"),
+            Self::Failed { reason } => reason.clone(),
+            _ => self.to_string(),
+        }
     }
 }

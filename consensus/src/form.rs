@@ -20,6 +20,9 @@ pub struct Command {
     /// Only since version 3.
     #[prost(oneof = "crate::command::Accounting", tags = "7, 8")]
     pub accounting: Option<crate::command::Accounting>,
+    /// It changes no state, so a program that doesn't know it may pass it over.
+    #[prost(message, optional, tag = "9")]
+    pub sample: Option<crate::state::Sample>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -262,7 +262,10 @@ impl Replica {
             if timeout_at(deadline, self.hand_over()).await == Ok(true) {
                 return Err(None);
             }
-            if let Err(full) = self.make_room(proposal.bytes.len()).await {
+            // A self-check isn't worth any records.
+            let room =
+                if proposal.is_probe() { self.check_disk_space(0) } else { self.make_room(proposal.bytes.len()).await };
+            if let Err(full) = room {
                 return Ok(Err(full));
             }
         }
@@ -350,7 +353,8 @@ impl Replica {
             Ok(result) => return result,
             Err(target) => target,
         };
-        self.confirm_through(target, self.greeting(), deadline).await.map(|_| self.state().index())
+        let greeting = wire::Greeting { last_request: Some(self.vouched_request()), ..self.greeting() };
+        self.confirm_through(target, greeting, deadline).await.map(|_| self.state().index())
     }
 
     /// Asks the leader how far the log is committed, and waits for that. Returns [`wire::Confirmed::age_ns`].
@@ -361,11 +365,14 @@ impl Replica {
         deadline: Instant,
     ) -> Result<Option<u64>, Error> {
         let request = greeting.encode_to_vec();
+        // An answer with an age may be older than what this node has.
+        let applied = if greeting.accepts_age { 0 } else { self.state().index() };
         let Some(Ok(answer)) = self.send_while_leading(target, Method::Confirm, request, deadline).await else {
             return Err(Error::NotLeader);
         };
         let confirmed: wire::Confirmed = wire::message(&answer).map_err(|reason| Error::Failed { reason })?;
         let wanted = confirmed.index.ok_or(Error::NotLeader)?;
+        self.check_confirmation(&confirmed, applied)?;
         match timeout_at(deadline, self.reached(wanted)).await {
             Ok(()) => Ok(confirmed.age_ns),
             Err(_) => Err(Error::Behind { at: self.state().index(), wanted }),

@@ -120,6 +120,7 @@ impl Freshness {
         }
         self.confirmed(asked);
         if replica.inner.peers.is_some() {
+            replica.vouch();
             replica.inner.storage.save_confirmation(Confirmation { asked, index });
         }
         Ok(())

@@ -51,7 +51,7 @@ const SUCCESSOR_WITHIN: Duration = Duration::from_secs(5);
 const CHANGE_WITHIN: Duration = Duration::from_secs(15);
 
 /// A node of the group, as its leader sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
     /// Its node id.
     pub id: u64,
@@ -94,6 +94,8 @@ pub struct Status {
     pub disk_stall: Duration,
     /// See [`Replica::announce_stop`].
     pub is_stopping: bool,
+    /// What [`crate::check::verdicts`] reads. Releases up to 0.6.0 don't check themselves.
+    pub(crate) check: Option<wire::Check>,
 }
 
 /// Why a member's [`Status`] isn't known.
@@ -162,7 +164,10 @@ impl Replica {
             }
         };
         let asking = members.into_iter().map(async |mut member| {
-            let status = self.status_of(&member).await;
+            let status = self
+                .status_of(&member)
+                .await
+                .map_err(|error| self.inner.contacts.stop_reason(member.id).map_or(error, StatusError::Other));
             if status.is_ok() || member.zone.is_empty() {
                 member.zone = self.zone_of(member.id).unwrap_or(member.zone);
             }
@@ -183,6 +188,7 @@ impl Replica {
             is_disk_full,
             is_stopping,
             disk_stall_millis,
+            check,
             ..
         } = self.ask_status(member).await?;
         // It read its clock at some moment of the call. Only a reading outside of that span proves an offset.
@@ -191,7 +197,18 @@ impl Replica {
             unix_millis.zip(span).map(|(told, (from, to))| told.saturating_sub(told.max(from).min(to)));
         let (level, up) = (Level(level), Duration::from_secs(up_seconds));
         let disk_stall = Duration::from_millis(disk_stall_millis);
-        Ok(Status { version, level, applied, decided, up, clock_offset_millis, is_disk_full, disk_stall, is_stopping })
+        Ok(Status {
+            version,
+            level,
+            applied,
+            decided,
+            up,
+            clock_offset_millis,
+            is_disk_full,
+            disk_stall,
+            is_stopping,
+            check,
+        })
     }
 
     /// Of the members that answer, the one whose log is the most up to date (Raft §5.4.1); this node among equals.
@@ -223,8 +240,7 @@ impl Replica {
 
     /// Greetings go without the check, since they are many.
     pub(crate) fn status_with_check(&self) -> wire::Status {
-        let unreached = self.inner.contacts.unreached().into_iter().map(|unreached| unreached.node).collect();
-        wire::Status { check: Some(wire::Check { unreached }), ..self.status_here() }
+        wire::Status { check: Some(self.check_report()), ..self.status_here() }
     }
 
     pub(crate) fn status_here(&self) -> wire::Status {
@@ -266,7 +282,7 @@ impl Replica {
         let greeting = voters.map(async |member| {
             let sent = Instant::now();
             let mut failure = None;
-            if !self.inner.rounds.has_just_asked(member.id) || self.has_announced_stop(self.inner.node_id) {
+            if !self.inner.rounds.has_just_asked(member.id) || self.has_news() {
                 let target = Some((member.id, BasicNode::new(&member.address)));
                 let answer = self.send(target, Method::Status, self.greeting().encode_to_vec(), sent + GREET_WITHIN);
                 failure = answer.await?.err().map(LinkError::into_reason);
@@ -660,11 +676,16 @@ pub async fn keep(inner: Weak<Erased<Inner>>) {
     let mut leads_since: Option<Instant> = None;
     let mut spread = None;
     let mut spread_since = Instant::now();
+    let mut was_replicated = None;
     loop {
         sleep(LOOK_EVERY).await;
         let Some(inner) = inner.upgrade() else { return };
         let replica = Replica { inner };
         replica.set_ticks();
+        let is_replicated = replica.can_be_outvoted();
+        if was_replicated != Some(is_replicated) && replica.store_replicated(is_replicated).await {
+            was_replicated = Some(is_replicated);
+        }
         if !replica.is_leader() {
             leads_since = None;
             spread = None;

@@ -5,6 +5,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests wait for their tasks"))]
 
+pub mod check;
 pub mod command;
 pub mod error;
 pub mod freshness;
@@ -28,12 +29,14 @@ mod durable;
 mod form;
 mod forward;
 mod group;
+mod history;
 mod level;
 mod log_clock;
 mod log_store;
 mod machine;
 mod raft;
 mod recover;
+mod refetch;
 mod runtime;
 mod snapshot;
 mod state_machine;

@@ -5,6 +5,7 @@ mod index;
 mod latency;
 pub(crate) mod record;
 mod recovery;
+pub(crate) mod repair;
 mod segment;
 mod writer;
 mod writer_handle;
@@ -24,22 +25,23 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use openraft::{
-    LogState, OptionalSend, RaftLogReader,
+    EntryPayload, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use crate::{
     error::Error,
     freshness::stored::Confirmation,
     machine,
-    raft::{Entry, LogId, TypeConfig, Vote},
+    raft::{Entry, LogId, Proposal, TypeConfig, Vote},
 };
 use disk::Disk;
 use index::{Found, Index};
 use latency::Latency;
-use writer::{Job, Writer};
+use writer::Job;
+pub use writer::Writer;
 pub use writer_handle::WriterHandle;
 
 /// So many jobs wait for the writing thread before the senders wait too.
@@ -53,6 +55,8 @@ pub struct Shared {
     latency: Mutex<Latency>,
     /// Why the log can't be written any more.
     pub failed: watch::Sender<Option<String>>,
+    /// Tells the self-check that a file couldn't be read for another node.
+    pub damage: Notify,
 }
 
 /// The log as openraft writes it. The thread behind it ends when this is dropped.
@@ -84,6 +88,7 @@ pub fn open(disk: Disk, directory: &Path, lock: Arc<File>, segment_bytes: u64) -
         jobs: sender.downgrade(),
         latency: Mutex::default(),
         failed: watch::Sender::new(None),
+        damage: Notify::new(),
     });
     let writer = Writer {
         disk,
@@ -131,6 +136,32 @@ impl Shared {
         if let Some(jobs) = self.jobs.upgrade().filter(|jobs| jobs.capacity() > JOBS_MAX - 8) {
             jobs.try_send(Job::Probe).ok();
         }
+    }
+
+    /// Runs on the writing thread, between two writes. `None` if that has ended.
+    pub async fn exclusively<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Writer) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        let job = Job::Exclusive(Box::new(move |writer| drop(reply.send(work(writer)))));
+        self.jobs.upgrade()?.send(job).await.ok()?;
+        answer.await.ok()
+    }
+
+    pub fn log_id(&self, index: u64) -> Option<LogId> {
+        self.index.lock().log_id(index)
+    }
+
+    /// Whether another node can't have committed `other` in the same history as this one.
+    pub fn contradicts(&self, other: LogId) -> bool {
+        self.index.lock().contradicts(other)
+    }
+
+    /// The same for entries of a leader's log. A deposed leader may lack what was committed after its time.
+    pub fn contradicts_leader(&self, leader: &Vote, mut entries: impl Iterator<Item = LogId>) -> bool {
+        let index = self.index.lock();
+        index.vote.is_none_or(|own| own.leader_id <= leader.leader_id) && entries.any(|entry| index.contradicts(entry))
     }
 
     pub fn stall(&self) -> Duration {
@@ -212,8 +243,13 @@ impl RaftLogReader<TypeConfig> for LogReader {
         load(self.shared.find(range)).await
     }
 
+    /// Only replication reads with this. An error would end Raft, and with it the state in memory, from which the log can be repaired.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        load(index::next_batch(self.shared.find(start..end).into_iter())).await
+        load(index::next_batch(self.shared.find(start..end).into_iter())).await.or_else(|error| {
+            self.shared.damage.notify_one();
+            let log_id = self.shared.log_id(start).ok_or(error)?;
+            Ok(vec![Entry { log_id, payload: EntryPayload::Normal(Proposal::unreadable()) }])
+        })
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend

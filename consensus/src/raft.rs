@@ -87,6 +87,21 @@ impl Proposal {
         Self { decoded: None, bytes, is_urgent: true, large_request_id: None }
     }
 
+    /// Stands for an entry that can't be read from the disk. It is never sent.
+    pub fn unreadable() -> Self {
+        Self::checked(Bytes::new())
+    }
+
+    /// No stored form is empty, since each has its version.
+    pub fn is_unreadable(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// Whether it only tests that a commit works.
+    pub fn is_probe(&self) -> bool {
+        self.decoded.as_ref().is_some_and(|command| command.request_id.is_empty() && command.writes.is_empty())
+    }
+
     pub fn into_command(self) -> io::Result<Arc<Command>> {
         self.decoded.map_or_else(|| Command::decode(&self.bytes).map(Arc::new).map_err(io::Error::other), Ok)
     }

@@ -8,8 +8,10 @@ use openraft::{BasicNode, EntryPayload, storage::RaftLogStorage};
 use crate::{
     directory::Directory,
     error::Error,
+    history,
     log_store::{self, disk::Disk},
     raft::{Membership, SnapshotMeta, StoredMembership},
+    refetch,
     replica::Options,
     snapshot::Snapshots,
     state::apply,
@@ -38,6 +40,11 @@ pub async fn recover(options: &Options, forget: impl Fn(&str) -> bool) -> Result
     let (path, disk) = (&options.directory, Disk::default());
     if !path.join("node").exists() {
         return Err(nothing(path));
+    }
+    if refetch::is_under_way(path) {
+        let reason =
+            "this node's log was damaged, and it hasn't fetched all of it again: recover at another node".to_owned();
+        return Err(Error::Failed { reason });
     }
     let directory = Directory::open(&disk, path)?;
     let snapshots = Snapshots::open(disk.clone(), path, directory.lock())?;
@@ -88,6 +95,7 @@ async fn rewrite(
     state.change_members(last.index, &membership, &alone);
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), alone) };
     snapshots.save_over(meta, state).await.map_err(failed)?;
+    refetch::forget(directory.path()).and_then(|()| history::forget(directory.path())).map_err(failed)?;
     Ok(Some(Recovered {
         node,
         index: last.index,

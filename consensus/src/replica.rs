@@ -3,10 +3,9 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    fs::File,
     ops::Deref,
     panic::AssertUnwindSafe,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -28,19 +27,22 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
+    check::Checks,
     compaction::Compaction,
     contacts::Contacts,
     directory::Directory,
     disk_space,
     error::Error,
     group::{StatusError, handover},
+    history,
     log_clock::LogClock,
     log_store::{self, disk::Disk},
     machine,
     metrics::Metrics,
     raft::{Raft, SnapshotMeta, TypeConfig},
+    refetch,
     snapshot::Snapshots,
-    state::State,
+    state::{LastRequest, State},
     state_machine::StateMachine,
     transport::{Awaited, Link, Network, transfer::Progress},
     wall_clocks::WallClock,
@@ -163,16 +165,19 @@ pub(crate) struct Inner {
     pub metrics: Metrics,
     /// The leader says that this node lacks what it had acknowledged.
     pub is_reverted: watch::Sender<bool>,
+    pub vouched: Mutex<LastRequest>,
+    pub has_diverged: AtomicBool,
+    pub is_refetching: AtomicBool,
+    pub checks: Checks,
     start: Start,
     state: watch::Sender<Arc<State>>,
     pub storage: Arc<log_store::Shared>,
-    snapshots: Snapshots,
+    pub snapshots: Snapshots,
     closed: AtomicBool,
     keeper: Mutex<Option<tokio::task::JoinHandle<()>>>,
     pub directory: Mutex<Directory>,
     pub disk: Disk,
     writer: Mutex<Option<log_store::WriterHandle>>,
-    lock: Arc<File>,
 }
 
 /// What is on the disk, opened.
@@ -181,6 +186,7 @@ struct Opened {
     log: log_store::Opened,
     snapshots: Snapshots,
     loaded: (SnapshotMeta, State),
+    is_refetching: bool,
 }
 
 impl Replica {
@@ -215,14 +221,14 @@ impl Replica {
     }
 
     async fn start_raft(options: Options, disk: Disk) -> Result<Self, Error> {
-        let (path, segment_bytes, for_disk) = (options.directory.clone(), options.segment_bytes, disk.clone());
-        let is_joining = options.start == Start::Join;
-        let Opened { directory, mut log, snapshots, loaded } =
-            machine::blocking(move || Opened::at(&for_disk, &path, segment_bytes, is_joining))
+        let for_disk = disk.clone();
+        let for_options = options.clone();
+        let Opened { directory, mut log, snapshots, loaded, is_refetching } =
+            machine::blocking(move || Opened::at(&for_disk, &for_options))
                 .await
                 .map_err(|error| Error::Failed { reason: error.to_string() })??;
 
-        let (node_id, lock) = (directory.node_id(), directory.lock());
+        let node_id = directory.node_id();
         let state = watch::Sender::new(Arc::new(State::default()));
         let clock = Arc::new(Mutex::new(LogClock::default()));
         let metrics = Metrics::default();
@@ -240,6 +246,10 @@ impl Replica {
             return Err(Error::io("replay the log of", &options.directory)(error));
         }
 
+        let vouched = Mutex::new(state.borrow().last_request());
+        let checks = Checks::default();
+        machine.checkpoints = Some(checks.checkpoints.clone());
+
         let known = Arc::new(OnceLock::new());
         let link = options.peers.as_ref().map(|peers| peers.link.clone());
         let awaited = Arc::new(Awaited::default());
@@ -251,8 +261,10 @@ impl Replica {
             awaited: awaited.clone(),
             progress: progress.clone(),
             contacts: contacts.clone(),
+            log: Some(log.shared.clone()),
         };
-        let raft = match Raft::new(node_id, Arc::new(config(&options)), network, log.store, machine).await {
+        let config = Config { enable_elect: !is_refetching, ..config(&options) };
+        let raft = match Raft::new(node_id, Arc::new(config), network, log.store, machine).await {
             Ok(raft) => raft,
             Err(error) => {
                 log.thread.ended().await?;
@@ -297,6 +309,10 @@ impl Replica {
                 wall_clock: WallClock::default(),
                 metrics,
                 is_reverted: watch::Sender::new(false),
+                vouched,
+                has_diverged: AtomicBool::new(false),
+                is_refetching: AtomicBool::new(is_refetching),
+                checks,
                 start: options.start,
                 state,
                 storage: log.shared,
@@ -306,7 +322,6 @@ impl Replica {
                 directory: Mutex::new(directory),
                 disk,
                 writer: Mutex::new(Some(log.thread)),
-                lock,
             })),
         })
     }
@@ -318,6 +333,11 @@ impl Replica {
     /// If the replica stops, or a node that is alone doesn't get to lead.
     pub async fn ready(&self) -> Result<(), Error> {
         let raft = &self.inner.raft;
+        if self.is_refetching() {
+            // Its members may still be the first of its log, where a founder is alone.
+            self.catch_up().await?;
+            self.finish_refetch().await?;
+        }
         if self.inner.start == Start::Bootstrap && !raft.is_initialized().await.map_err(fatal)? {
             let address = self.inner.peers.as_ref().map_or("", |peers| &peers.address);
             let members = BTreeMap::from([(self.inner.node_id, BasicNode::new(address))]);
@@ -344,6 +364,7 @@ impl Replica {
         }
         self.note_first_entry()?;
         self.set_ticks();
+        self.inner.checks.begin();
         if self.inner.peers.is_some() {
             let (inner, failed) = (Arc::downgrade(&self.inner), self.inner.storage.failed.clone());
             let keeper = async move {
@@ -405,11 +426,14 @@ impl Replica {
             };
             match confirmed {
                 Ok(_) => return Ok(()),
-                Err(Error::NotLeader | Error::Behind { .. } | Error::Unknown) => {}
+                Err(Error::NotLeader | Error::Behind { .. } | Error::Unknown | Error::OtherHistory) => {}
                 Err(error) => return Err(error),
             }
             if self.is_reverted() {
                 return Err(Error::Reverted);
+            }
+            if let Some(reason) = self.inner.storage.failed.borrow().clone() {
+                return Err(Error::Failed { reason });
             }
             self.announce_address().await;
             if let Err(Error::Behind { at, wanted }) = confirmed
@@ -474,6 +498,7 @@ impl Replica {
                 return Error::Reverted.to_string();
             }
             tokio::select! {
+                biased;
                 // The senders live as long as this handle.
                 _ = storage.changed() => {}
                 _ = is_reverted.changed() => {}
@@ -567,7 +592,7 @@ impl Replica {
         if let Some(writer) = writer {
             writer.ended().await?;
         }
-        self.inner.lock.unlock().map_err(Error::io("unlock", "the data directory"))
+        self.inner.directory.lock().unlock().map_err(Error::io("unlock", "the data directory"))
     }
 
     /// Why an answer of the stopped consensus is what it is.
@@ -592,43 +617,74 @@ impl Drop for Inner {
 }
 
 impl Opened {
-    fn at(disk: &Disk, path: &Path, segment_bytes: u64, is_joining: bool) -> Result<Self, Error> {
-        let directory = Directory::open(disk, path)?;
+    fn at(disk: &Disk, options: &Options) -> Result<Self, Error> {
+        let directory = Directory::open(disk, &options.directory)?;
+        history::check_not_diverged(&options.directory)?;
+        match Self::read(disk, options, directory.clone()) {
+            Err(error) if options.peers.is_some() => {
+                refetch::begin(disk, &options.directory, error)?;
+                Self::read(disk, options, directory)
+            }
+            opened => opened,
+        }
+    }
+
+    fn read(disk: &Disk, options: &Options, directory: Directory) -> Result<Self, Error> {
+        let path = &options.directory;
+        let is_refetching = refetch::is_under_way(path);
+        if is_refetching && options.peers.is_none() {
+            let reason = "this node's log was damaged, and it fetches it from the others: set clusterListen".to_owned();
+            return Err(Error::Members { reason });
+        }
         let snapshots = Snapshots::open(disk.clone(), path, directory.lock())?;
         let loaded = snapshots.load()?.unwrap_or_default();
-        let log = log_store::open(disk.clone(), path, directory.lock(), segment_bytes)?;
+        let log = log_store::open(disk.clone(), path, directory.lock(), options.segment_bytes)?;
         disk_space::reserve(disk, path);
-        if let Err(error) = check(path, &directory, &snapshots, &log.shared, is_joining) {
+        if let Err(error) = check(options, &directory, &snapshots, &log.shared, is_refetching) {
             // The thread holds the lock: it must be gone before another try.
             drop(log.store);
             log.thread.join().ok();
             return Err(error);
         }
-        Ok(Self { directory, log, snapshots, loaded })
+        Ok(Self { directory, log, snapshots, loaded, is_refetching })
     }
 }
 
 /// Whether the parts of a data directory fit together.
 fn check(
-    path: &Path,
+    options: &Options,
     directory: &Directory,
     snapshots: &Snapshots,
     log: &log_store::Shared,
-    is_joining: bool,
+    is_refetching: bool,
 ) -> Result<(), Error> {
-    let gone = |reason: &str| Err(Error::corrupt(path.join("log"), 0, reason));
-    if log.last().is_none() && directory.initialized() {
+    let path = &options.directory;
+    let gone = |reason: &str| Err(Error::damaged(path.join("log"), 0, reason));
+    let lacks_log = log.last().is_none() && !is_refetching;
+    if lacks_log && directory.initialized() {
         return gone("the log of this node is gone");
     }
     // A leader is known before its first entry comes; who has none yet has acknowledged nothing.
-    if log.last().is_none() && log.has_voted() && !is_joining {
+    if lacks_log && log.has_voted() && options.start != Start::Join {
         return gone("there is a vote, but no log");
+    }
+    // It could vote twice in a term, or follow a deposed leader.
+    if refetch::is_replicated(path) && !log.has_voted() && !forgets_votes() {
+        return Err(Error::corrupt(path.join("vote"), 0, "it is gone"));
     }
     if log.purged() > snapshots.newest().and_then(|meta| meta.last_log_id) {
         let reason = "it is missing or older than the log that was purged for it";
-        return Err(Error::corrupt(path.join("snapshot"), 0, reason));
+        return Err(Error::damaged(path.join("snapshot"), 0, reason));
     }
     Ok(())
+}
+
+/// Whether a simulation wants to see what a lost vote leads to.
+fn forgets_votes() -> bool {
+    #[cfg(feature = "simulation")]
+    return crate::simulation::is_injected(crate::simulation::InjectedBug::ForgottenVote);
+    #[cfg(not(feature = "simulation"))]
+    false
 }
 
 fn config(options: &Options) -> Config {
@@ -643,6 +699,8 @@ fn config(options: &Options) -> Config {
         enable_pre_vote: Some(true),
         // A restarted node wins a new term, which commits all that is in its log.
         enable_leader_restore: Some(false),
+        // `transport/client.rs` passes a shorter log on only from a node that is refetching it.
+        allow_log_reversion: Some(true),
         max_payload_entries: 256,
         max_append_entries: Some(1_024),
         api_channel_size: Some(1_024),

@@ -24,6 +24,8 @@ use tokio::{
 
 pub use disk::SimulatedDisk;
 
+use crate::{Command, State, Write, state::apply};
+
 /// A bug that is injected so that a test sees it caught.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InjectedBug {
@@ -43,6 +45,10 @@ pub enum InjectedBug {
     FixedDeadline,
     /// A leader never hands over by itself.
     StubbornLeader,
+    /// A node takes every history and state for its own.
+    IgnoredDifference,
+    /// A node's files pass their check unread.
+    SkippedReread,
 }
 
 /// One boot of a machine, which outlasts its processes.
@@ -95,6 +101,8 @@ struct Status {
     waiting: Vec<Waker>,
     tasks: Vec<AbortHandle>,
     panics: u64,
+    /// The next command leaves a key in its state that no other node has.
+    spoils_state: bool,
     turns: turns::Turns,
 }
 
@@ -167,6 +175,11 @@ impl Machine {
         self.0.status.lock().calls_left = Some(calls);
     }
 
+    /// Lets its state differ from the others' after the next command, as a flipped bit in memory would.
+    pub fn spoil_state(&self) {
+        self.0.status.lock().spoils_state = true;
+    }
+
     /// Whether it was switched off.
     pub fn is_off(&self) -> bool {
         self.0.status.lock().is_off
@@ -237,6 +250,14 @@ fn begin<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> J
 /// Whether the machine whose task this is has the bug.
 pub(crate) fn is_injected(bug: InjectedBug) -> bool {
     Machine::current().is_some_and(|machine| machine.has_bug(bug))
+}
+
+/// Does what [`Machine::spoil_state`] has asked for.
+pub(crate) fn spoil(state: &mut State) {
+    if Machine::current().is_some_and(|machine| std::mem::take(&mut machine.0.status.lock().spoils_state)) {
+        let write = Write::PutKey { name: "spoilt".to_owned(), sealed: vec![1] };
+        apply(state, state.index(), &Command::new(0, vec![write]));
+    }
 }
 
 /// A task that runs while its machine does.

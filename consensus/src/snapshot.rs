@@ -5,13 +5,15 @@
 //!
 //! The closed blocks of usage stay in the file, and the state reads them from there.
 
+mod reread;
+
 use std::{
     fs::{self, File},
     io::{self, BufReader, BufWriter, Read, Seek, Write},
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -20,6 +22,7 @@ use parking_lot::RwLock;
 use prost::Message;
 use tokio::sync::MutexGuard;
 
+pub use self::reread::Cursor;
 use crate::{
     disk_space, durable,
     error::Error,
@@ -117,6 +120,8 @@ struct Inner {
     newest: RwLock<Option<Newest>>,
     /// A log index that a snapshot has to include, however large it is.
     wanted: AtomicU64,
+    /// The newest one must be replaced, even by one that includes no more.
+    is_damaged: AtomicBool,
     /// One at a time writes. Nobody else may open the directory as long as one does.
     writing: tokio::sync::Mutex<Arc<File>>,
 }
@@ -140,6 +145,7 @@ impl Snapshots {
                 path,
                 newest,
                 wanted: AtomicU64::new(0),
+                is_damaged: AtomicBool::new(false),
                 writing: tokio::sync::Mutex::new(lock),
             }),
         })
@@ -155,6 +161,11 @@ impl Snapshots {
         self.inner.wanted.fetch_max(index, Ordering::Relaxed);
     }
 
+    /// Asks for one in place of the newest.
+    pub fn want_replacement(&self) {
+        self.inner.is_damaged.store(true, Ordering::Relaxed);
+    }
+
     /// The highest index that was asked for.
     pub fn wanted(&self) -> u64 {
         self.inner.wanted.load(Ordering::Relaxed)
@@ -163,7 +174,7 @@ impl Snapshots {
     /// Whether one that was asked for is still missing.
     pub fn is_wanted(&self) -> bool {
         let included = self.newest().and_then(|meta| meta.last_log_id).map_or(0, |last| last.index);
-        included < self.wanted()
+        included < self.wanted() || self.inner.is_damaged.load(Ordering::Relaxed)
     }
 
     /// The size of the newest one; 0 without one.
@@ -197,7 +208,10 @@ impl Snapshots {
 
         // The file itself tells what it includes, since a newer one may just have replaced it.
         let path = &self.inner.path;
-        let mut file = File::open(path).map_err(Error::io("open", path))?;
+        let mut file = File::open(path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Error::damaged(path, 0, "it is gone"),
+            _ => Error::io("open", path)(error),
+        })?;
         let meta = match Source::open(path, &file)?.record(0)? {
             form::Content::Head(head) => snapshot_meta(head),
             _ => Err("its first record is missing".to_owned()),
@@ -222,7 +236,11 @@ impl Snapshots {
     /// Makes a snapshot the newest one: durable on return. An older one than the present is dropped.
     pub async fn save(&self, meta: SnapshotMeta, state: State) -> io::Result<()> {
         let lock = self.inner.writing.lock().await;
-        if self.inner.newest.read().as_ref().is_some_and(|newest| newest.meta.last_log_id >= meta.last_log_id) {
+        let is_damaged = self.inner.is_damaged.load(Ordering::Relaxed);
+        let is_better = |present: SnapshotMeta| {
+            present.last_log_id > meta.last_log_id || present.last_log_id == meta.last_log_id && !is_damaged
+        };
+        if self.newest().is_some_and(is_better) {
             return Ok(());
         }
         self.replace(lock, meta, state).await
@@ -252,6 +270,7 @@ impl Snapshots {
                     state.usage().closed_blocks().zip(block_ends).for_each(|(handle, end)| handle.move_to(&file, end));
                 }
                 *this.inner.newest.write() = Some(Newest { meta, bytes, state: None });
+                this.inner.is_damaged.store(false, Ordering::Relaxed);
                 Ok(())
             };
             match machine::blocking(work).await? {
@@ -300,7 +319,8 @@ pub fn write_to(sink: impl Write, meta: &SnapshotMeta, state: &State) -> io::Res
         records += 1;
     }
     for handle in state.usage().closed_blocks() {
-        offset += write_record(&mut sink, records, form::Content::ClosedUsage(handle.read()?))?;
+        // A damaged block keeps its wrong checksum. It mustn't keep all the rest from being saved.
+        offset += write_record(&mut sink, records, form::Content::ClosedUsage(handle.read_unchecked()))?;
         records += 1;
         block_ends.push(offset as u64);
     }
@@ -430,7 +450,7 @@ fn read_records(
         }
     }
     if !source.at_end()? {
-        return Err(Error::corrupt(path, source.offset, "something follows its end"));
+        return Err(Error::damaged(path, source.offset, "something follows its end"));
     }
     rebase.finish(&mut state);
     meta.map(|meta| (meta, state)).ok_or_else(|| Error::corrupt(path, 0, "it is empty"))
@@ -457,7 +477,7 @@ impl<'a, R: Read> Source<'a, R> {
         let mut head = [0; HEAD_BYTES];
         source.fill(&mut head)?;
         if head[..8] != *MAGIC {
-            return Err(Error::corrupt(path, 0, "it is another kind of file"));
+            return Err(Error::damaged(path, 0, "it is another kind of file"));
         }
         let version = durable::u32_at(&head, 8);
         if version != VERSION {
@@ -468,17 +488,18 @@ impl<'a, R: Read> Source<'a, R> {
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         self.reader.read_exact(bytes).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => Error::corrupt(self.path, self.offset, "it is cut off"),
+            io::ErrorKind::UnexpectedEof => Error::damaged(self.path, self.offset, "it is cut off"),
             _ => Error::io("read", self.path)(error),
         })?;
         self.offset += bytes.len() as u64;
         Ok(())
     }
 
-    fn record(&mut self, number: u64) -> Result<form::Content, Error> {
+    /// The stored form of the next record, which must have this number.
+    fn checked_bytes(&mut self, number: u64) -> Result<Vec<u8>, Error> {
         let start = self.offset;
         let path = self.path;
-        let corrupt = |reason: &str| Error::corrupt(path, start, reason);
+        let corrupt = |reason: &str| Error::damaged(path, start, reason);
         let mut head = [0; RECORD_HEAD_BYTES];
         self.fill(&mut head)?;
         let length = durable::u32_at(&head, 0);
@@ -490,6 +511,14 @@ impl<'a, R: Read> Source<'a, R> {
         if checksum(number, length.to_le_bytes(), &bytes) != durable::u32_at(&head, 4) {
             return Err(corrupt("the record's checksum is wrong"));
         }
+        Ok(bytes)
+    }
+
+    fn record(&mut self, number: u64) -> Result<form::Content, Error> {
+        let start = self.offset;
+        let path = self.path;
+        let corrupt = |reason: &str| Error::corrupt(path, start, reason);
+        let bytes = self.checked_bytes(number)?;
         let record = form::Record::decode(bytes.as_slice()).map_err(|error| corrupt(&error.to_string()))?;
         record.content.ok_or_else(|| corrupt("the record is of a kind that this program doesn't know"))
     }

@@ -5,6 +5,7 @@ mod arena;
 pub mod budgets;
 mod changes;
 mod compression;
+mod digest;
 pub mod erasures;
 pub mod footprint;
 pub mod grants;
@@ -22,12 +23,14 @@ pub mod usage;
 
 use std::sync::Arc;
 
-use aws_lc_rs::digest;
+use aws_lc_rs::digest::{Context, SHA256};
 use imbl::OrdMap;
 use octelium_api::{Kind, Object, level::Level};
 
 pub use apply::apply;
 pub use changes::Change;
+pub(crate) use digest::LastRequest;
+pub use digest::Sample;
 pub use import::Import;
 pub use resources::Order;
 pub use row::{Row, is_compressed};
@@ -210,7 +213,7 @@ impl State {
 
     /// A digest of everything, the same on every node that applied the same log. It reads the whole state.
     pub fn hash(&self) -> [u8; 32] {
-        let mut context = digest::Context::new(&digest::SHA256);
+        let mut context = Context::new(&SHA256);
         context.update(&self.index.to_be_bytes());
         // The head of a block has the checksum of its rows.
         let blocks = self.usage.closed_blocks().map(|handle| crate::form::Content::ClosedUsage(handle.head.clone()));

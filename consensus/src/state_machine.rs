@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    check::Checkpoints,
     command::Outcome,
     log_clock::LogClock,
     log_store,
@@ -49,6 +50,8 @@ pub struct StateMachine {
     /// Set by the first entry of each leader.
     clock: Arc<Mutex<LogClock>>,
     metrics: Metrics,
+    /// Set once the log has been replayed, since nobody compares an earlier state.
+    pub(crate) checkpoints: Option<Arc<Checkpoints>>,
 }
 
 impl StateMachine {
@@ -62,7 +65,8 @@ impl StateMachine {
         metrics: Metrics,
     ) -> Self {
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
-        let this = Self { state, last_applied, membership, published, snapshots, log, clock, metrics };
+        let this =
+            Self { state, last_applied, membership, published, snapshots, log, clock, metrics, checkpoints: None };
         this.publish();
         this
     }
@@ -78,7 +82,14 @@ impl StateMachine {
 
     async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> io::Result<Outcome> {
         if proposal.bytes.len() <= INLINE_BYTES_MAX {
-            return Ok(apply(&mut self.state, index, &*proposal.into_command()?));
+            let command = proposal.into_command()?;
+            let outcome = apply(&mut self.state, index, &command);
+            #[cfg(feature = "simulation")]
+            crate::simulation::spoil(&mut self.state);
+            if let Some((checkpoints, sample)) = self.checkpoints.as_ref().zip(command.sample) {
+                checkpoints.offer(self.state.clone(), sample);
+            }
+            return Ok(outcome);
         }
 
         let mut state = self.state.clone();
@@ -183,7 +194,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotData>>> {
         let snapshots = self.snapshots.clone();
         let loaded = machine::blocking(move || snapshots.open_newest()).await?;
-        Ok(loaded.map_err(io::Error::other)?.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        let (meta, snapshot) = match loaded {
+            Ok(Some(newest)) => newest,
+            Ok(None) => return Ok(None),
+            // An error would end Raft. The state in memory serves until the file is repaired.
+            Err(_) => {
+                self.log.damage.notify_one();
+                let Builder { meta, state, .. } = self.get_snapshot_builder().await;
+                (meta, state.into())
+            }
+        };
+        Ok(Some(Snapshot { meta, snapshot }))
     }
 }
 

@@ -52,12 +52,34 @@ impl Replica {
         let up_millis = u64::try_from(self.inner.started.elapsed().as_millis()).ok();
         let zone = self.zone_of(self.inner.node_id);
         let is_stopping = self.has_announced_stop(self.inner.node_id);
-        Greeting { is_stopping, up_millis, zone, address: self.own_address(), ..Greeting::default() }
+        Greeting {
+            is_stopping,
+            up_millis,
+            zone,
+            address: self.own_address(),
+            cannot_dial: self.inner.checks.cannot_dial(),
+            has_diverged: self.inner.has_diverged.load(Ordering::Acquire),
+            ..Greeting::default()
+        }
+    }
+
+    /// Whether a greeting must be sent even to a leader that has just had one.
+    pub(crate) fn has_news(&self) -> bool {
+        self.has_announced_stop(self.inner.node_id) || self.inner.has_diverged.load(Ordering::Acquire)
     }
 
     pub(crate) fn hear_greeting(&self, from: u64, greeting: &Greeting) {
         self.inner.stops.note(from, greeting);
         self.note_zone(from, greeting.zone.as_deref());
         self.note_address(from, &greeting.address);
+        if greeting.cannot_dial {
+            self.inner.checks.hear_of_failed_dial();
+        }
+        if greeting.has_diverged {
+            self.inner.contacts.note_stop(
+                from,
+                "it has stopped, because its state differed from the others'. It must join as a new node",
+            );
+        }
     }
 }

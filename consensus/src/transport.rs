@@ -74,6 +74,10 @@ pub enum Method {
     Slots,
     /// A node tells another how many calls it has at each endpoint. An older one refuses that, without harm.
     Loads,
+    /// A node compares its history and its state with another's. Since level 26.
+    Compare,
+    /// A node asks for a block of usage that is damaged in its snapshot. Since level 26.
+    Block,
     /// Its answer shows that all before it in this lane has arrived. Its receiver sees [`Self::Status`].
     Echo(Lane),
     /// It gets a new connection, which ends with it. Its receiver sees [`Self::Status`].
@@ -82,7 +86,7 @@ pub enum Method {
 
 impl Method {
     /// All methods with a name of their own.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Append,
         Self::Vote,
         Self::PreVote,
@@ -99,6 +103,8 @@ impl Method {
         Self::Conversations,
         Self::Slots,
         Self::Loads,
+        Self::Compare,
+        Self::Block,
     ];
 
     /// Its name on the wire.
@@ -120,13 +126,15 @@ impl Method {
             Self::Conversations => "conversations",
             Self::Slots => "slots",
             Self::Loads => "loads",
+            Self::Compare => "compare",
+            Self::Block => "block",
         }
     }
 
     /// The connection that carries it.
     pub fn lane(self) -> Lane {
         match self {
-            Self::Append | Self::Snapshot => Lane::Large,
+            Self::Append | Self::Snapshot | Self::Block => Lane::Large,
             Self::Conversations => Lane::Conversations,
             Self::Echo(lane) => lane,
             _ => Lane::Urgent,

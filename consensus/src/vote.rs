@@ -99,7 +99,7 @@ impl Committed {
         let slots = bytes.chunks(SLOT_BYTES).enumerate().filter_map(|(place, bytes)| Some((slot(bytes)?, place)));
         let Some(((sequence, log_id), newest)) = slots.max_by_key(|((sequence, _), _)| *sequence) else {
             if bytes.iter().any(|byte| *byte != 0) {
-                return Err(Error::corrupt(path, 0, "neither of its two slots is valid"));
+                return Err(Error::damaged(path, 0, "neither of its two slots is valid"));
             }
             return Ok(Self { path, file: None, sequence: 0, last: None, written: 1, unflushed: 0 });
         };
@@ -120,6 +120,24 @@ impl Committed {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the file is still this one, and has the last commit.
+    pub fn is_intact(&self) -> bool {
+        let Some(file) = &self.file else { return true };
+        let bytes = fs::read(&self.path).unwrap_or_default();
+        let has_last = bytes.chunks(SLOT_BYTES).filter_map(slot).any(|(_, log_id)| Some(log_id) == self.last);
+        has_last && durable::is_at(file, &self.path)
+    }
+
+    /// Replaces the file with a new one.
+    pub fn rewrite(&mut self, disk: &Disk) -> io::Result<()> {
+        let Some(last) = self.last else { return Ok(()) };
+        durable::replace(disk, &self.path, &slot_of(self.sequence, last))?;
+        self.file = Some(Self::writable(&self.path)?);
+        self.written = 1;
+        self.unflushed = 0;
+        Ok(())
     }
 
     /// Notes a newer commit; an older one changes nothing.

@@ -105,3 +105,10 @@ pub fn allow_fragments(socket: &UdpSocket) {
     sockopt::set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT).ok();
     sockopt::set_ipv6_mtu_discover(socket, Ipv6PathMtuDiscovery::WANT).ok();
 }
+
+/// Has the next read of these bytes come from the disk, unless they have yet to be written there.
+pub fn drop_cached(file: &File, offset: u64, bytes: u64) {
+    // A length that no file can have stands for all the rest.
+    let length = std::num::NonZeroU64::new(bytes).filter(|_| i64::try_from(offset.saturating_add(bytes)).is_ok());
+    rustix::fs::fadvise(file, offset, length, rustix::fs::Advice::DontNeed).ok();
+}

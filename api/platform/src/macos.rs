@@ -67,3 +67,5 @@ pub fn limit_unsent(_: &Socket, _: u32) {}
 
 /// No library offers the option here, so a narrow path needs the tunnel over TLS.
 pub fn allow_fragments(_: &UdpSocket) {}
+
+pub fn drop_cached(_: &File, _: u64, _: u64) {}

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use octelium_api::{
-    control::{Cluster as Nodes, GetClusterRequest, Node, RemoveNodeRequest, SetNodeDrainedRequest, node::Role},
+    control::{
+        Cluster as Nodes, GetClusterRequest, Node, RemoveNodeRequest, SetNodeDrainedRequest, node::Role, self_check,
+    },
     name,
 };
 use serde_json::{Value, json};
@@ -259,7 +261,7 @@ fn shown(nodes: &Nodes, view: &View, verb: Verb) -> anyhow::Result<String> {
     if !view.is_for_person() {
         return Ok(text);
     }
-    let text = text + &zones(nodes) + &capacity::text(&nodes.capacity);
+    let text = text + &findings(nodes) + &zones(nodes) + &capacity::text(&nodes.capacity);
     let text = text + &nodes.archive.as_ref().map(archive::text).unwrap_or_default() + &upgrade::text(nodes);
     Ok(if nodes.warning.is_empty() { text } else { format!("{}\n{text}", plain(&nodes.warning)) })
 }
@@ -305,8 +307,7 @@ fn health(node: &Node) -> String {
             format!("disk stalled for {}", time::span(Duration::from_millis(node.disk_stall_milliseconds)))
         }
         (true, _) if node.is_stopping => "stopping".to_owned(),
-        (true, false) => "ok".to_owned(),
-        (true, true) => "drained".to_owned(),
+        (true, is_drained) => checked_health(node, is_drained),
         (false, _) => {
             let what = silent().map_or_else(|| "unreachable".to_owned(), |silent| format!("silent for {silent}"));
             match node.unreachable_reason.as_str() {
@@ -315,6 +316,34 @@ fn health(node: &Node) -> String {
             }
         }
     }
+}
+
+/// It is `ok` only if it has proved that.
+fn checked_health(node: &Node, is_drained: bool) -> String {
+    let word = match node.self_check.as_ref().map(|check| check.result()) {
+        Some(self_check::Result::Failed) => "failed",
+        _ if is_drained => "drained",
+        Some(self_check::Result::Passed) => "ok",
+        Some(self_check::Result::Blocked) => "blocked",
+        Some(self_check::Result::Pending) => "checking",
+        Some(self_check::Result::Unset) | None => "not checked",
+    };
+    word.to_owned()
+}
+
+/// What the self-checks have found, a paragraph for each node. Without a leader, the warning says all.
+fn findings(nodes: &Nodes) -> String {
+    let mut text = String::new();
+    for (node, check) in nodes.nodes.iter().filter_map(|node| Some((node, node.self_check.as_ref()?))) {
+        let is_explained = check.result() == self_check::Result::Blocked && !nodes.warning.is_empty();
+        if !check.problems.is_empty() && !is_explained {
+            text += &format!("\nNode {}: {}\n  {}\n", node.id, check.problems.join("; "), check.remedy);
+        }
+        if !check.damage.is_empty() {
+            text += &format!("\nNode {}: {}.\n", node.id, check.damage.join(". "));
+        }
+    }
+    plain(&text).into_owned()
 }
 
 /// How far its clock is ahead or behind, in whole seconds.
@@ -356,6 +385,13 @@ fn document(cluster: &Nodes) -> Value {
             "isDiskFull": node.is_disk_full,
             "diskStallMilliseconds": node.disk_stall_milliseconds,
             "isStopping": node.is_stopping,
+            "selfCheck": node.self_check.as_ref().map(|check| json!({
+                "result": check.result().as_str_name(),
+                "ageSeconds": check.age_seconds,
+                "problems": check.problems,
+                "remedy": check.remedy,
+                "damage": check.damage,
+            })),
             "logIndex": node.log_index,
             "lag": node.lag,
             "silentMilliseconds": node.silent_milliseconds,
@@ -394,7 +430,7 @@ mod tests {
         let lost = Node { silent_milliseconds: Some(12_000), unreachable_reason: reason, ..Node::default() };
         assert_eq!(health(&lost), "silent for 12s: connecting to 10.0.0.7:7443: Connection refused");
         assert_eq!(health(&Node { unreachable_reason: String::new(), ..lost }), "silent for 12s", "of an older node");
-        assert_eq!(health(&Node { is_reachable: true, ..Node::default() }), "ok");
+        assert_eq!(health(&Node { is_reachable: true, ..Node::default() }), "not checked", "of an older node");
         assert_eq!(health(&Node { is_reachable: true, is_disk_full: true, ..Node::default() }), "disk full");
         let stopping = Node { is_reachable: true, is_stopping: true, ..Node::default() };
         assert_eq!(health(&stopping), "stopping");

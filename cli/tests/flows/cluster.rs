@@ -1,4 +1,4 @@
-use octelium_api::control::{Node, node::Role};
+use octelium_api::control::{Node, SelfCheck, node::Role, self_check};
 use serde_json::Value;
 
 use crate::{log_in, server::Server};
@@ -15,6 +15,7 @@ fn server() -> Server {
         version: "0.1.0".to_owned(),
         applied_index: 41,
         up_seconds: 90,
+        self_check: Some(SelfCheck { result: self_check::Result::Passed.into(), ..SelfCheck::default() }),
         clock_skew_milliseconds: Some(if role == Role::Leader { 8_639_999_990 } else { -400 }),
         ..Node::default()
     };
@@ -63,6 +64,17 @@ fn the_nodes_are_shown_to_people_and_programs() {
     server.put_node(Node { id: "d4".to_owned(), zone: "eu-1a".to_owned(), ..Node::default() });
     let text = server.run(&["get", "nodes"]).out;
     assert!(text.contains("ZONE") && text.contains("eu-1a"), "{text}");
+
+    let problems = vec!["2 nodes can't reach it".to_owned()];
+    let failed = SelfCheck {
+        result: self_check::Result::Failed.into(),
+        problems,
+        remedy: "Look.".to_owned(),
+        ..SelfCheck::default()
+    };
+    server.put_node(Node { id: "e5".to_owned(), is_reachable: true, self_check: Some(failed), ..Node::default() });
+    let text = server.run(&["get", "nodes"]).out;
+    assert!(text.contains(" failed ") && text.contains("\nNode e5: 2 nodes can't reach it\n  Look.\n"), "{text}");
 }
 
 #[test]

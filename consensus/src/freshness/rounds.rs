@@ -51,14 +51,21 @@ impl Replica {
     /// The leader's answer to another node.
     pub(crate) async fn confirm_for(&self, greeting: &Greeting) -> Result<Confirmed, Error> {
         if !greeting.accepts_age {
-            return Ok(Confirmed { index: Some(self.confirm_here().await?), age_ns: Some(0) });
+            let confirmed = self.confirmed(self.confirm_here().await?, 0);
+            let contradicts = greeting.last_request.as_ref().is_some_and(|request| self.state().contradicts(request));
+            return Ok(Confirmed { contradicts, ..confirmed });
         }
 
         let arrived = boot_time_ns();
         let Confirmation { asked, index } = self.shared_round().await?;
         let age_ns = arrived.saturating_sub(asked);
         // The other node's clock may run a little faster.
-        Ok(Confirmed { index: Some(index), age_ns: Some(age_ns + age_ns / 500) })
+        Ok(self.confirmed(index, age_ns + age_ns / 500))
+    }
+
+    fn confirmed(&self, index: u64, age_ns: u64) -> Confirmed {
+        let log_id = self.inner.storage.log_id(index).map(Into::into);
+        Confirmed { index: Some(index), age_ns: Some(age_ns), log_id, contradicts: false }
     }
 
     /// It goes by the boot clock. Openraft's lease wouldn't count the time for which a leader was suspended.

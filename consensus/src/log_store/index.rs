@@ -139,6 +139,31 @@ impl Index {
         self.slots.range(start..end).filter_map(found).collect()
     }
 
+    /// The same without those that wait for the disk.
+    pub fn find_written(&self, range: Range<u64>) -> Vec<Found> {
+        let last = self.slots.iter().rev().find(|slot| slot.position.is_some());
+        self.find(range.start..range.end.min(last.map_or(0, |slot| slot.log_id.index + 1)))
+    }
+
+    /// The ID of the entry with this index, unless a later one was purged.
+    pub fn log_id(&self, index: u64) -> Option<LogId> {
+        let slot = self.slot_number(index).and_then(|slot_number| self.slots.get(slot_number));
+        slot.map(|slot| slot.log_id).or(self.purged.filter(|purged| purged.index == index))
+    }
+
+    /// Whether a log that has `other` can't also have all that is committed here.
+    pub fn contradicts(&self, other: LogId) -> bool {
+        let Some(committed) = self.last_committed() else { return false };
+        // While a snapshot is installed, entries that it replaces may still be here.
+        let is_settled = self.log_id(committed.index) == Some(committed);
+        match self.log_id(other.index).filter(|_| is_settled) {
+            _ if other.index > committed.index => other.leader_id < committed.leader_id,
+            _ if other.index == committed.index => other != committed,
+            Some(own) => other != own,
+            None => other.leader_id > committed.leader_id,
+        }
+    }
+
     /// Forgets all entries after `index`; all, without one.
     pub fn truncate(&mut self, index: Option<u64>) {
         while self.slots.back().is_some_and(|slot| index.is_none_or(|index| slot.log_id.index > index)) {

@@ -56,20 +56,20 @@ pub fn recover(disk: &Disk, directory: &Path) -> Result<Recovered, Error> {
         let fits = if position == 0 { *first <= expected } else { *first == expected };
         if !fits {
             let reason = format!("it begins with entry {first}, but entry {expected} is missing");
-            return Err(Error::corrupt(path, 0, reason));
+            return Err(Error::damaged(path, 0, reason));
         }
         expected = recovery.read(*first, path, position + 1 == files.len())?;
     }
     if let Some(index) = recovery.committed.filter(|index| expected <= *index) {
         let reason = format!("it says that entry {index} is committed, but the log has no entry {expected}");
-        return Err(Error::corrupt(committed.path(), 0, reason));
+        return Err(Error::damaged(committed.path(), 0, reason));
     }
     let Recovery { segments, slots, .. } = recovery;
     Ok(Recovered { segments, slots, purged, committed, vote })
 }
 
 /// The segments of a directory, by the index of their first record.
-fn list(log: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
+pub fn list(log: &Path) -> Result<Vec<(u64, PathBuf)>, Error> {
     let mut files = Vec::new();
     for entry in fs::read_dir(log).map_err(Error::io("list", log))? {
         let path = entry.map_err(Error::io("list", log))?.path();
@@ -116,7 +116,7 @@ impl Recovery<'_> {
         if let Some(error) = &scan.error {
             let committed = self.committed.is_some_and(|committed| next <= committed);
             if !last || committed || !error.is_torn {
-                return Err(Error::corrupt(path, scan.end, format!("entry {next}: {}", error.reason)));
+                return Err(Error::damaged(path, scan.end, format!("entry {next}: {}", error.reason)));
             }
             warn!(
                 file = %path.display(), offset = scan.end, entry = next, reason = error.reason,

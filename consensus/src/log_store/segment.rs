@@ -24,7 +24,7 @@ pub const HEAD_BYTES: usize = 24;
 const AHEAD_BYTES: u64 = 256 << 10;
 
 /// An open segment.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Segment {
     /// The index of its first record.
     pub first: u64,
@@ -140,24 +140,29 @@ pub fn read(path: &Path, first: u64) -> Result<(File, Vec<u8>), Error> {
     let mut file = File::options().read(true).write(true).open(path).map_err(Error::io("open", path))?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).map_err(Error::io("read", path))?;
-    let corrupt = |offset, reason: &str| Err(Error::corrupt(path, offset, reason));
+    check_head(path, first, &bytes).map(|()| (file, bytes))
+}
+
+/// Checks the head with which `bytes` begin.
+pub fn check_head(path: &Path, first: u64, bytes: &[u8]) -> Result<(), Error> {
+    let corrupt = |offset, reason: &str| Err(Error::damaged(path, offset, reason));
     if bytes.len() < HEAD_BYTES {
         return corrupt(bytes.len() as u64, "its head is cut off");
     }
     if bytes[..8] != *MAGIC {
         return corrupt(0, "it is not a segment of the log");
     }
-    if crc32fast::hash(&bytes[..20]) != u32_at(&bytes, 20) {
+    if crc32fast::hash(&bytes[..20]) != u32_at(bytes, 20) {
         return corrupt(20, "the checksum of its head is wrong");
     }
-    let version = u32_at(&bytes, 8);
+    let version = u32_at(bytes, 8);
     if version != VERSION {
-        return corrupt(8, &format!("it has version {version}, this program knows {VERSION}"));
+        return Err(Error::corrupt(path, 8, format!("it has version {version}, this program knows {VERSION}")));
     }
-    if u64_at(&bytes, 12) != first {
+    if u64_at(bytes, 12) != first {
         return corrupt(12, "its name and its head differ");
     }
-    Ok((file, bytes))
+    Ok(())
 }
 
 /// Finds the records of a segment whose first has the index `first`.

@@ -1,6 +1,13 @@
 //! The thread that owns the log's files: it takes whatever waits, writes it at once and flushes once.
 
-use std::{collections::VecDeque, fs::File, io, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Instant,
+};
 
 use openraft::storage::IOFlushed;
 use rustix::io::Errno;
@@ -52,6 +59,8 @@ pub enum Job {
     Confirmed(Confirmation),
     /// Tests the disk.
     Probe,
+    /// Looks at the files or repairs them, while nothing else changes them.
+    Exclusive(Box<dyn FnOnce(&mut Writer) + Send>),
 }
 
 pub struct Writer {
@@ -120,6 +129,7 @@ impl Writer {
                 // If this fails, the next start only takes its state for older than it is.
                 Job::Confirmed(confirmation) => drop(confirmation.save(&self.directory)),
                 Job::Probe => self.probe(),
+                Job::Exclusive(work) => work(self),
             }
         }
     }
@@ -182,7 +192,7 @@ impl Writer {
         let log = self.directory.join("log");
         // From the end backwards, each step durable before the next, so that a crash leaves no hole.
         while let Some(segment) = self.segments.pop_back_if(|segment| segment.first >= keep) {
-            self.disk.remove_file(&segment.path)?;
+            self.remove_segment(&segment.path)?;
             durable::sync_directory(&self.disk, &log)?;
         }
         let cut = self.shared.index.lock().position(keep).cloned();
@@ -214,10 +224,15 @@ impl Writer {
             if !purged {
                 break;
             }
-            self.disk.remove_file(&segment.path)?;
+            self.remove_segment(&segment.path)?;
             self.segments.pop_front();
         }
         Ok(())
+    }
+
+    /// One that has vanished needn't be repaired first.
+    pub fn remove_segment(&self, path: &Path) -> io::Result<()> {
+        if path.try_exists()? { self.disk.remove_file(path) } else { Ok(()) }
     }
 
     fn vote(&mut self, vote: Vote) -> io::Result<()> {
@@ -250,7 +265,7 @@ impl Writer {
         reply.send(result).ok();
     }
 
-    fn usable(&self) -> io::Result<()> {
+    pub fn usable(&self) -> io::Result<()> {
         match &*self.shared.failed.borrow() {
             Some(reason) => Err(io::Error::other(reason.clone())),
             None => Ok(()),
@@ -258,7 +273,7 @@ impl Writer {
     }
 
     /// Writes nothing any more: after a failed write or flush nobody knows what the disk holds.
-    fn fail(&self, what: &str, error: &io::Error) {
+    pub fn fail(&self, what: &str, error: &io::Error) {
         if self.usable().is_ok() {
             error!(what, %error, "the log can't be written any more");
             self.shared.failed.send_replace(Some(format!("cannot {what}: {error}")));

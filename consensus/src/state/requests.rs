@@ -39,6 +39,11 @@ impl Requests {
         }
     }
 
+    /// The index and ID of the last one up to this log index, unless it is forgotten.
+    pub fn last_upto(&self, index: u64) -> Option<(u64, &str)> {
+        self.by_index.get_prev(&index).map(|(index, request)| (*index, &*request.id))
+    }
+
     /// Oldest first, with the log index that brought them.
     pub fn iter(&self) -> impl Iterator<Item = (u64, &Arc<Request>)> {
         self.by_index.iter().map(|(index, request)| (*index, request))

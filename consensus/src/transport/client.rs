@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
-    BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2, StorageError,
+    BasicNode, EntryPayload, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     alias::SnapshotOf,
     async_runtime::WatchReceiver,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -19,7 +19,6 @@ use openraft::{
         AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
-    type_config::TypeConfigExt,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -32,7 +31,7 @@ use super::{
 use crate::{
     contacts::Contacts,
     error::Error,
-    machine,
+    log_store, machine,
     raft::{LogId, Raft, TypeConfig, Vote},
     snapshot::SnapshotData,
 };
@@ -62,6 +61,7 @@ pub struct Network {
     pub(crate) awaited: Arc<Awaited>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) contacts: Arc<Contacts>,
+    pub(crate) log: Option<Arc<log_store::Shared>>,
 }
 
 /// The client of one peer.
@@ -74,6 +74,9 @@ pub struct Peer {
     awaited: watch::Receiver<u64>,
     progress: Arc<Progress>,
     contacts: Arc<Contacts>,
+    log: Option<Arc<log_store::Shared>>,
+    /// Its last transfer broke off. One that begins again and again makes no progress, however well it starts.
+    has_broken_off: bool,
 }
 
 impl Peer {
@@ -83,7 +86,7 @@ impl Peer {
     }
 
     /// Sends a request of so many bytes. For a large one, `within` limits only a silence.
-    async fn ask(&self, method: Method, request: Parts, bytes: u64, within: Duration) -> Result<Bytes, LinkError> {
+    async fn ask(&mut self, method: Method, request: Parts, bytes: u64, within: Duration) -> Result<Bytes, LinkError> {
         let address = self.present_address();
         let Some(link) = self.link.as_deref() else {
             let reason = "this node has no cluster address".to_owned();
@@ -94,11 +97,19 @@ impl Peer {
         }
 
         let patience = within + time_to_store(bytes);
-        let progress = (method == Method::Append).then_some(&*self.progress);
-        Transfer { link, node: self.id, address: &address, method, patience, progress }.send(request).await
+        let progress = (method == Method::Append && !self.has_broken_off).then_some(&*self.progress);
+        let answer =
+            Transfer { link, node: self.id, address: &address, method, patience, progress }.send(request).await;
+        self.has_broken_off = matches!(answer, Err(LinkError::NoAnswer { .. }));
+        answer
     }
 
-    async fn call(&self, method: Method, request: Vec<u8>, within: Duration) -> Result<Bytes, RPCError<TypeConfig>> {
+    async fn call(
+        &mut self,
+        method: Method,
+        request: Vec<u8>,
+        within: Duration,
+    ) -> Result<Bytes, RPCError<TypeConfig>> {
         let bytes = request.len() as u64;
         self.ask(method, whole(request), bytes, within).await.map_err(|error| match &error {
             // For this error openraft waits a little before it tries again.
@@ -127,6 +138,7 @@ impl Peer {
         let Some(link) = self.link.clone() else { return };
         let address = self.present_address();
         let id = self.id;
+        self.contacts.note_stop(id, "it was told to stop, because its data directory was put back from an older copy. It must join as a new node");
         // If this fails, the next heartbeat leads here again.
         machine::spawn(async move {
             tracing::warn!(
@@ -196,6 +208,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             awaited: self.awaited.subscribe(target),
             progress: self.progress.clone(),
             contacts: self.contacts.clone(),
+            log: self.log.clone(),
+            has_broken_off: false,
         }
     }
 }
@@ -208,15 +222,22 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        // Once the self-check has replaced the damaged part of the log with a snapshot, openraft sends that.
+        if rpc.entries.iter().any(|entry| matches!(&entry.payload, EntryPayload::Normal(it) if it.is_unreadable())) {
+            return Err(unreadable("an entry of this node's log is damaged".to_owned()));
+        }
+
         let (before, is_heartbeat) = (rpc.prev_log_id, rpc.entries.is_empty());
         let within = if is_heartbeat { option.hard_ttl() } else { APPEND_WITHIN };
-        let (bytes, last) = wire::append(&rpc);
+        let (bytes, last) = wire::append(&rpc, self.progress.is_recent());
         drop(rpc);
         let method = if bytes.len() <= SMALL_BYTES_MAX { Method::AppendSmall } else { Method::Append };
         let answer = self.call(method, bytes, within).await?;
         match wire::read_appended(&answer, before, last).map_err(unreadable)? {
-            // Openraft can't deal with a log that got shorter: it would stop, or try the same again for ever.
-            Err(AppendError::Conflict { .. }) if self.had_acknowledged(before, is_heartbeat) => {
+            // A node that has lost entries without knowing it has been voting as if it had them.
+            Err(AppendError::Conflict { .. })
+                if self.had_acknowledged(before, is_heartbeat) && !wire::is_refetching(&answer) =>
+            {
                 self.tell_reverted();
                 Err(unreadable("it lacks what it had acknowledged".to_owned()))
             }
@@ -267,11 +288,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let head = Bytes::from(wire::only_vote(&vote));
         let bytes = snapshot.snapshot.file_bytes();
+        let log = self.log.clone();
         let (parts, damage) = stream_snapshot(snapshot);
         let parts = futures_util::stream::once(std::future::ready(Ok(head))).chain(parts);
         let answer = tokio::select! {
             biased;
-            Ok(error) = damage => return Err(StorageError::read_snapshot(None, TypeConfig::err_from_error(&error)).into()),
+            Ok(error) = damage => {
+                // A storage error would end Raft, and with it the state from which the file can be written anew.
+                log.inspect(|log| log.damage.notify_one());
+                return Err(StreamingError::Unreachable(Unreachable::new(&error)));
+            }
             answer = self.ask(Method::Snapshot, Box::pin(parts), bytes, SNAPSHOT_WITHIN) => answer,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };

@@ -12,7 +12,7 @@ use openraft::{Snapshot, async_runtime::WatchReceiver};
 use prost::Message;
 use tokio::sync::mpsc;
 
-use super::{Method, Parts, transfer::LARGE_BYTES, wire};
+use super::{Method, Parts, wire};
 use crate::{
     command::Command,
     error::Error,
@@ -39,27 +39,11 @@ impl Replica {
         let answer = match method {
             Method::Snapshot => self.answer_snapshot(from, request).await?,
             _ => {
-                let request = collect(self.noting_progress(method, request), method.bytes_max()).await?;
+                let request = collect(request, method.bytes_max()).await?;
                 self.answer_whole(from, method, request).await?
             }
         };
         Ok(answer.into())
-    }
-
-    /// This node's proposals wait for as long as a large entry keeps arriving.
-    fn noting_progress(&self, method: Method, request: Parts) -> Parts {
-        if method != Method::Append {
-            return request;
-        }
-
-        let progress = self.inner.progress.clone();
-        let mut bytes = 0;
-        Box::pin(request.inspect(move |part| {
-            bytes += part.as_ref().map_or(0, Bytes::len);
-            if bytes > LARGE_BYTES {
-                progress.note();
-            }
-        }))
     }
 
     /// Checks whether the node may make this request. Raft's own messages are taken from any node of the cluster, as this one may learn late
@@ -71,6 +55,7 @@ impl Replica {
             Method::Propose | Method::Confirm | Method::Change | Method::Members => false,
             Method::Status | Method::Inspect | Method::Reverted | Method::Accounts | Method::Conversations => false,
             Method::Slots | Method::Loads | Method::Echo(_) | Method::Dial => false,
+            Method::Compare | Method::Block => false,
         };
         if is_raft {
             return Ok(());
@@ -86,10 +71,18 @@ impl Replica {
         let stopped = |error: &dyn std::fmt::Display| self.stopped(error.to_string());
         let own_vote = || raft.metrics().borrow_watched().vote;
         Ok(match method {
+            Method::Vote | Method::PreVote | Method::TransferLeader if self.is_refetching() => {
+                return Err(Error::Members { reason: "it doesn't vote until it has fetched its log".to_owned() });
+            }
             Method::Append | Method::AppendSmall => {
-                let request = wire::read_append(&request).map_err(invalid)?;
+                let (request, is_transferring) = wire::read_append(&request).map_err(invalid)?;
                 is_from(from, &request.vote)?;
-                wire::appended(&raft.append_entries(request).await.map_err(|error| stopped(&error))?)
+                self.check_entries(&request)?;
+                if is_transferring {
+                    self.inner.progress.note();
+                }
+                let is_refetching = self.is_refetching();
+                wire::appended(&raft.append_entries(request).await.map_err(|error| stopped(&error))?, is_refetching)
             }
             Method::Vote => {
                 let request = wire::read_ask_vote(&request, own_vote()).map_err(invalid)?;
@@ -150,6 +143,8 @@ impl Replica {
             Method::Accounts => Excerpt::of(&self.state(), &wire::message(&request).map_err(invalid)?).encode_to_vec(),
             Method::Conversations => self.conversations_here(request).await.unwrap_or_default(),
             Method::Slots | Method::Loads => self.handle(from, method, request).await,
+            Method::Compare => self.comparison_with(&wire::message(&request).map_err(invalid)?).encode_to_vec(),
+            Method::Block => self.piece_of_block(wire::message(&request).map_err(invalid)?).await,
             Method::Reverted => {
                 if self.leader() != Some(from) {
                     return Err(invalid(format!("node {from:016x} doesn't lead")));
@@ -177,6 +172,7 @@ impl Replica {
             }
             false => read_snapshot(request, self.state(), directory).await?,
         };
+        self.check_snapshot(meta.last_log_id, &state)?;
         let installed = self.inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: state.into() }).await;
         let response = installed.map_err(|error| self.stopped(error.to_string()))?;
         Ok(wire::only_vote(&response.vote))

@@ -26,6 +26,7 @@ pub const LARGE_BYTES: usize = 64 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How much longer than on an idle link an echo may take.
 const QUEUED_MAX: Duration = Duration::from_millis(100);
+const RECENT: Duration = Duration::from_secs(2);
 const PIECES_IN_FLIGHT: usize = 4;
 const PIECE_BYTES_MIN: usize = 2 << 10;
 const PIECE_BYTES_FIRST: usize = 4 << 10;
@@ -40,7 +41,7 @@ pub fn time_to_store(bytes: u64) -> Duration {
     Duration::from_secs(bytes >> 19)
 }
 
-/// When a large change last advanced on its way from or to this node.
+/// When a large change last advanced on its way from this node or its leader.
 #[derive(Default)]
 pub struct Progress(Mutex<Option<Instant>>);
 
@@ -51,6 +52,10 @@ impl Progress {
 
     pub fn last(&self) -> Option<Instant> {
         *self.0.lock()
+    }
+
+    pub fn is_recent(&self) -> bool {
+        self.last().is_some_and(|last| last.elapsed() < RECENT)
     }
 
     /// Waits for `work` until `deadline`, and beyond it until there has been no progress for `patience`.

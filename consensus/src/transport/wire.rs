@@ -1,5 +1,7 @@
 //! Requests and answers between nodes: Protocol Buffers with stable tags. Nodes of neighbouring releases read each other's.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use openraft::{
     raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
@@ -12,6 +14,7 @@ use crate::{
     form,
     log_store::record,
     raft::{LeaderId, LogId, TypeConfig, Vote},
+    state::{LastRequest, usage::Block},
 };
 
 /// The longest request with entries that is read, in bytes: what is sent, and room for one more command of full length.
@@ -37,6 +40,9 @@ struct Append {
     entries: Vec<Entry>,
     #[prost(message, optional, tag = "4")]
     committed: Option<form::LogId>,
+    /// A large entry is on its way to some follower, so proposals may have to wait. Since level 26.
+    #[prost(bool, tag = "5")]
+    is_transferring: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -46,6 +52,9 @@ struct Appended {
     result: u32,
     #[prost(message, optional, tag = "3")]
     higher: Option<form::Vote>,
+    /// The node knows that it has lost entries, and doesn't vote until it has them again. Since level 26.
+    #[prost(bool, tag = "4")]
+    is_refetching: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -124,6 +133,12 @@ pub struct Confirmed {
     /// How long before the request arrived that was so. Older versions don't tell it, and it is 0 for them.
     #[prost(uint64, optional, tag = "2")]
     pub age_ns: Option<u64>,
+    /// The ID of the entry at `index`. Since level 26.
+    #[prost(message, optional, tag = "3")]
+    pub log_id: Option<form::LogId>,
+    /// The greeting's last request is of another history. Since level 26.
+    #[prost(bool, tag = "4")]
+    pub contradicts: bool,
 }
 
 /// A change of the members.
@@ -237,6 +252,69 @@ pub struct Check {
     /// The voters that don't answer its greetings.
     #[prost(fixed64, repeated, tag = "1")]
     pub unreached: Vec<u64>,
+    /// How old the oldest result of its steps is. Absent until each step has one.
+    #[prost(uint64, optional, tag = "2")]
+    pub age_millis: Option<u64>,
+    #[prost(message, repeated, tag = "3")]
+    pub problems: Vec<Problem>,
+    /// The damage that it has lately found in its files, and what it did about it.
+    #[prost(string, repeated, tag = "4")]
+    pub damage: Vec<String>,
+}
+
+/// Why a step of a [`Check`] has failed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Problem {
+    #[prost(enumeration = "Step", tag = "1")]
+    pub step: i32,
+    /// The node that couldn't be dialled.
+    #[prost(fixed64, optional, tag = "2")]
+    pub peer: Option<u64>,
+    #[prost(string, tag = "3")]
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+pub enum Step {
+    State = 0,
+    Files = 1,
+    Dial = 2,
+    Commit = 3,
+}
+
+/// How far a node has come, in terms that tell one history from another.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Position {
+    #[prost(message, optional, tag = "1")]
+    pub committed: Option<form::LogId>,
+    /// Now, and when a leader last vouched for its state.
+    #[prost(message, repeated, tag = "2")]
+    pub last_requests: Vec<LastRequest>,
+}
+
+/// The answer to a [`Position`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Comparison {
+    /// The node that asked has another history.
+    #[prost(bool, tag = "1")]
+    pub contradicts: bool,
+    #[prost(message, required, tag = "2")]
+    pub position: Position,
+    /// Another version may encode the same state differently, so only digests of the same one are compared.
+    #[prost(string, tag = "3")]
+    pub version: String,
+    /// The last few, by their log index.
+    #[prost(btree_map = "uint64, bytes", tag = "4")]
+    pub digests: BTreeMap<u64, Vec<u8>>,
+}
+
+/// Asks for a piece of the data of a closed block of usage.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct BlockRequest {
+    #[prost(message, required, tag = "1")]
+    pub head: Block,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 
 /// What a node may say of itself when it asks for a [`Status`] or a [`Confirmed`]. Older versions neither send nor read it.
@@ -257,6 +335,15 @@ pub struct Greeting {
     /// The [`Status`] is to have a [`Check`].
     #[prost(bool, tag = "6")]
     pub wants_check: bool,
+    /// It can't open a new connection to some node. The others then try theirs, which shows whose fault that is.
+    #[prost(bool, tag = "7")]
+    pub cannot_dial: bool,
+    /// It stops, since its state differs from the others'.
+    #[prost(bool, tag = "8")]
+    pub has_diverged: bool,
+    /// For a [`Confirmed`] without an age: its last request when a leader last vouched for its state.
+    #[prost(message, optional, tag = "9")]
+    pub last_request: Option<LastRequest>,
 }
 
 fn read<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {
@@ -273,7 +360,7 @@ fn vote(stored: Option<form::Vote>) -> Result<Vote, String> {
 }
 
 /// Encodes as many of a request's entries as fit. Also returns how far the follower's log reaches if it accepts them.
-pub fn append(request: &AppendEntriesRequest<TypeConfig>) -> (Vec<u8>, Option<LogId>) {
+pub fn append(request: &AppendEntriesRequest<TypeConfig>, is_transferring: bool) -> (Vec<u8>, Option<LogId>) {
     let mut entries = Vec::with_capacity(request.entries.len());
     let mut bytes = 0;
     for entry in &request.entries {
@@ -290,32 +377,40 @@ pub fn append(request: &AppendEntriesRequest<TypeConfig>) -> (Vec<u8>, Option<Lo
         previous: request.prev_log_id.map(Into::into),
         entries,
         committed: request.leader_commit.map(Into::into),
+        is_transferring,
     };
     (message.encode_to_vec(), last)
 }
 
-pub fn read_append(bytes: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, String> {
+/// Also returns whether the leader is transferring a large entry.
+pub fn read_append(bytes: &[u8]) -> Result<(AppendEntriesRequest<TypeConfig>, bool), String> {
     let message: Append = read(bytes)?;
     let entries = message.entries.into_iter().map(|entry| {
         let log_id = entry.log_id.ok_or("an entry has no log id")?.into();
         record::decode(log_id, &entry.payload)
     });
-    Ok(AppendEntriesRequest {
+    let request = AppendEntriesRequest {
         vote: vote(message.vote)?,
         prev_log_id: message.previous.map(Into::into),
         entries: entries.collect::<Result<_, String>>()?,
         leader_commit: message.committed.map(Into::into),
-    })
+    };
+    Ok((request, message.is_transferring))
 }
 
-pub fn appended(response: &AppendResult<TypeConfig>) -> Vec<u8> {
-    match response {
-        Ok(_) => Appended { result: 1, higher: None },
+pub fn appended(response: &AppendResult<TypeConfig>, is_refetching: bool) -> Vec<u8> {
+    let (result, higher) = match response {
+        Ok(_) => (1, None),
         // Without the hint, the leader searches for the last entry that both logs have.
-        Err(AppendError::Conflict { log_id: _, hint: _ }) => Appended { result: 3, higher: None },
-        Err(AppendError::HigherVote(vote)) => Appended { result: 4, higher: Some(vote_of(vote)) },
-    }
-    .encode_to_vec()
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => (3, None),
+        Err(AppendError::HigherVote(vote)) => (4, Some(vote_of(vote))),
+    };
+    Appended { result, higher, is_refetching }.encode_to_vec()
+}
+
+/// Whether the response to a request with entries says that its node is refetching its log.
+pub fn is_refetching(bytes: &[u8]) -> bool {
+    read::<Appended>(bytes).is_ok_and(|message| message.is_refetching)
 }
 
 /// Reads the response to a request with the entries after `previous`, up to `last`.

@@ -73,6 +73,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} is away. After voterGrace, another node takes its seat."
+      - alert: OcteliumSelfCheckFailed
+        expr: max by (job, namespace, node) (octelium_self_check_failed{job=~".*"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.node }} fails its self-check. `octeliumctl get nodes` says why."
+      - alert: OcteliumFileDamaged
+        expr: increase(octelium_damaged_files_total{job=~".*"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found its log or snapshot damaged. Check its disk."
       - alert: OcteliumLeaderFlapping
         # A rolling restart changes the leader too. A quick one is over too soon, and a slow one shows as maintenance.
         expr: >-

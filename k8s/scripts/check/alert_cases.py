@@ -60,6 +60,8 @@ CASES = {
     ),
     "OcteliumConnectionsRefused": case("octelium_connections_refused_total", rising(1), steady(9)),
     "OcteliumMemberSilent": case(SILENT, rising(60), briefly(1, 50), {MEMBER_MAINTENANCE: steady(0)}),
+    "OcteliumSelfCheckFailed": case("octelium_self_check_failed", briefly(2), briefly(1)),
+    "OcteliumFileDamaged": case("octelium_damaged_files_total", rising(1), steady(1)),
     "OcteliumLeaderFlapping": case(LEADER_CHANGES, rising(1), briefly(70), IN_SERVICE),
     "OcteliumCommitsSlow": slow("octelium_raft_commit_seconds"),
     "OcteliumDiskFull": case("octelium_disk_full", briefly(1), steady(0)),

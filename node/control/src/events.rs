@@ -39,7 +39,7 @@ use self::found::Found;
 pub(crate) use self::{
     alarms::{Alarms, DEPENDENCY_PREFIX},
     list::list,
-    nodes::{no_disk, no_quorum},
+    nodes::{no_commit, no_disk, no_quorum},
     serving::answer,
     words::plain,
 };
@@ -97,6 +97,7 @@ impl Reading {
 /// How long an event should have been open before people are told, since a restart or an election causes it for a moment.
 pub fn settle_time(event: &Event) -> Duration {
     match event.r#type() {
+        Type::NodeUnhealthy if let Some(time) = nodes::settle_time(event) => time,
         // It was stopped on purpose. That turns critical sooner, unless the leader doesn't know since when it is away.
         Type::NodeLost if event.severity() == Severity::Warning => 2 * RETURN_WITHIN,
         Type::NodeLost | Type::NodeUnhealthy | Type::ExportFailing | Type::ArchiveFailing | Type::UpstreamFailing => {

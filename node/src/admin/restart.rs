@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use octelium_api::level::Level;
 use octelium_consensus::{seal::KeyId, spawn::spawn_blocking};
 use octelium_control::Control;
@@ -41,9 +41,12 @@ struct Running {
     sealing_key: Option<KeyId>,
 }
 
-/// Runs the new program's `check`.
+/// Checks the files that the new program would start from, and runs its `check`.
 pub(super) async fn check(served: &Served) -> Result<()> {
     let (replica, data_dir) = served.replica.get().zip(served.data_dir.get()).context("the node is starting")?;
+    // The state in memory may be the last good copy.
+    replica.check_files().await.map_err(|problem| anyhow!("it might not start again: {problem}"))?;
+
     let running = Running {
         version: handover::VERSION,
         domain: served.domain.clone(),

@@ -26,7 +26,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// Resolves when the node should serve what it stored. A new node, a removed one and a copy go on waiting.
 pub(crate) async fn give_up(entering: Option<&ClusterStart>, replica: &Replica, freshness: &Freshness) {
     let Some(entering) = entering else { return pending().await };
-    let may_serve = || replica.known_members().len() > 1 && entering.may_serve_stored();
+    let may_serve = || replica.known_members().len() > 1 && entering.may_serve_stored() && !replica.is_refetching();
     let began = Instant::now();
     // The previous program served without a quorum too, and asking silent nodes would keep its callers waiting.
     if handover::has_taken_over() && freshness.age() > SILENT_AFTER {

@@ -51,6 +51,7 @@ pub(crate) async fn start(config: &Config, claimed: &mut Claimed, tasks: &mut Ta
         });
         tasks.restarting("voter_search", replica.clone(), Replica::search_voters);
     }
+    tasks.restarting("self_check", replica.clone(), Replica::keep_checking);
     let duplicate_node = async {
         match &entering {
             Some(entering) => entering.duplicate_node().await,

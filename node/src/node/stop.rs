@@ -4,7 +4,7 @@ use std::{thread::JoinHandle, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::{OptionFuture, join};
-use octelium_consensus::spawn::spawn_blocking;
+use octelium_consensus::{Replica, spawn::spawn_blocking};
 use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase, Shutdown};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -15,6 +15,8 @@ use crate::cluster;
 const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
 /// How long the disk may take for the content of the last calls.
 const CONTENT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a stop waits for the check of its log and snapshot.
+const LAST_CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// How long a member of a cluster responds with `Connection: close` before it closes its ports.
 const CLOSING_FOR: Duration = Duration::from_secs(2);
 
@@ -194,9 +196,24 @@ impl Node {
         drop(self.conversations);
         drop(sources);
         drop(self.membership);
+        if !shutdown.0.is_restart() {
+            check_last_copy(&self.replica).await;
+        }
         self.replica.close().await?;
         tracing::info!("stopped");
         Ok(())
+    }
+}
+
+/// A node that couldn't fetch its files from others repairs them while it still has its state in memory. A restart has done so.
+async fn check_last_copy(replica: &Replica) {
+    if replica.can_be_outvoted() {
+        return;
+    }
+    match timeout(LAST_CHECK_WITHIN, replica.check_files()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(problem)) => tracing::error!(problem, "this node may not start again"),
+        Err(_) => tracing::warn!("this node stops before it has checked all its files"),
     }
 }
 

@@ -31,6 +31,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Differs once a resource or key was written. The log's index also grows with self-checks.
+    pub fn written(&self) -> (u64, Vec<(String, Vec<u8>)>) {
+        let state = self.node.control.watch().borrow().clone();
+        (state.written_bytes(), state.keys().map(|(name, sealed)| (name.to_owned(), sealed.to_vec())).collect())
+    }
+
     pub async fn start() -> Self {
         Self::with(Settings::default()).await
     }

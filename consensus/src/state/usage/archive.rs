@@ -29,17 +29,40 @@ enum Location {
 
 impl Handle {
     pub fn read(&self) -> io::Result<Block> {
+        let block = Block { data: self.data()?, ..self.head.clone() };
+        block.check().map(|()| block)
+    }
+
+    /// The block as it is now. If the disk gives none of its data, that is zeros.
+    pub fn read_unchecked(&self) -> Block {
+        Block { data: self.data().unwrap_or_else(|_| vec![0; self.bytes].into()), ..self.head.clone() }
+    }
+
+    /// The length of its data.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Takes another node's copy of the data, if it has the right checksum.
+    pub fn restore(&self, data: Bytes) -> bool {
+        let block = Block { data, ..self.head.clone() };
+        let is_right = block.data.len() == self.bytes && block.check().is_ok();
+        if is_right {
+            *self.location.lock() = Location::Memory(block.data);
+        }
+        is_right
+    }
+
+    fn data(&self) -> io::Result<Bytes> {
         let location = self.location.lock().clone();
-        let data = match location {
+        Ok(match location {
             Location::Memory(data) => data,
             Location::File { file, end } => {
                 let mut data = vec![0; self.bytes];
                 file.read_exact_at(&mut data, end - self.bytes as u64)?;
                 data.into()
             }
-        };
-        let block = Block { data, ..self.head.clone() };
-        block.check().map(|()| block)
+        })
     }
 
     /// Frees the data, which ends at this offset of the file.

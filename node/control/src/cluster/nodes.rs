@@ -1,6 +1,7 @@
 //! What the state knows of nodes beside Raft's own list: the authority of their certificates, join tokens, and which
 //! nodes are drained.
 
+pub(crate) mod self_check;
 mod zones;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -11,7 +12,9 @@ use octelium_api::{
     control::{Cluster, Node, node::Role},
     status::CALLS_IN_FLIGHT,
 };
-use octelium_consensus::{Member, Replica, Status, StatusError, Write, drained_key, state::keyspace, stopping_key};
+use octelium_consensus::{
+    Member, Replica, Status, StatusError, Write, check::verdicts, drained_key, state::keyspace, stopping_key,
+};
 use octelium_tokens::seal;
 use subtle::ConstantTimeEq;
 use tokio::time::{Instant, timeout};
@@ -177,11 +180,13 @@ pub(crate) async fn cluster(inner: &Inner) -> Cluster {
 pub async fn look(replica: &Replica, peers: &BTreeMap<u64, Peer>) -> Cluster {
     let statuses = replica.statuses().await;
     let is_refused = statuses.iter().any(|(_, status)| matches!(status, Err(StatusError::NotMember(_))));
+    let mut verdicts = verdicts(&statuses);
     let told = statuses.into_iter().map(|(member, status)| {
         let peer = peers.get(&member.id);
         let is_stopping = replica.is_stopping(member.id)
             || status.as_ref().map_or_else(|_| replica.has_announced_stop(member.id), |status| status.is_stopping);
-        node(member, status, peer, is_stopping)
+        let self_check = verdicts.remove(&member.id).map(self_check::of);
+        Node { self_check, ..node(member, status, peer, is_stopping) }
     });
     let mut nodes: Vec<Node> = told.collect();
     nodes.sort_by(|a, b| a.id.cmp(&b.id));
@@ -262,6 +267,7 @@ fn node(member: Member, status: Result<Status, StatusError>, peer: Option<&Peer>
         disk_stall_milliseconds: u64::try_from(status.disk_stall.as_millis()).unwrap_or(u64::MAX),
         is_stopping,
         is_key_unavailable: false,
+        self_check: None,
     }
 }
 

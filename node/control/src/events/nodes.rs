@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use octelium_api::{
-    control::Node,
+    control::{Node, SelfCheck, self_check},
     core::{Event, event::Type},
 };
 use octelium_consensus::RETURN_WITHIN;
@@ -20,7 +20,7 @@ const PAGE: &str = "/console/cluster";
 const LAG_MAX: u64 = 1000;
 const SKEW_MILLISECONDS_MAX: u64 = 5000;
 /// The faults in the keys of a node that answers, the worst first.
-const FAULTS: [&str; 5] = ["disk", "stall", "lag", "unready", "clock"];
+const FAULTS: [&str; 6] = ["disk", "stall", "check", "lag", "unready", "clock"];
 /// The words for a title, and the remedy.
 const FULL: (&str, &str) = ("has a full disk", "Free some space in its data directory.");
 const STALLED: (&str, &str) = ("has a stalled disk", "Check the volume of its data directory.");
@@ -43,6 +43,7 @@ pub(super) async fn read(inner: &Inner) -> Found {
         });
     }
     for node in &cluster.nodes {
+        add_damage(node, &mut found);
         let Some((fault, is_critical, state, detail)) = fault_of(node) else { continue };
         let unknown = |hidden| (format!("node/{}/{hidden}", node.id), Outcome::Unknown);
         found.absent.extend(hidden_by(fault).iter().map(unknown));
@@ -60,6 +61,38 @@ pub(super) async fn read(inner: &Inner) -> Found {
     found
 }
 
+/// It is an event of its own, since the node works again while its disk may be failing.
+fn add_damage(node: &Node, found: &mut Found) {
+    let key = format!("node/{}/damage", node.id);
+    match &node.self_check {
+        Some(check) if check.damage.is_empty() => {}
+        Some(check) => found.add(Problem {
+            kind: Type::NodeUnhealthy,
+            key,
+            is_critical: false,
+            team: "",
+            subject: &node.id,
+            title: format!("Node {} has found a damaged file", node.id),
+            detail: format!("{}. {}", check.damage.join(". "), nodes::self_check::CHECK_DISK),
+            path: PAGE,
+        }),
+        None => _ = found.absent.insert(key, Outcome::Unknown),
+    }
+}
+
+/// How long an event of the self-check stays open before people are told. A step has been tried twice by then.
+pub(super) fn settle_time(event: &Event) -> Option<Duration> {
+    match event.key.strip_prefix("node/")?.rsplit_once('/')?.1 {
+        "check" => Some(Duration::from_secs(15)),
+        "damage" => Some(Duration::ZERO),
+        _ => None,
+    }
+}
+
+fn failure(node: &Node) -> Option<&SelfCheck> {
+    node.self_check.as_ref().filter(|check| check.result() == self_check::Result::Failed)
+}
+
 /// A node can't tell whether the others are down or it is cut off, so this speaks only of itself.
 pub(crate) async fn no_quorum(inner: &Inner) -> Option<Event> {
     let (store, id) = (&inner.store, format!("{:016x}", inner.store.replica.node_id()));
@@ -70,6 +103,8 @@ pub(crate) async fn no_quorum(inner: &Inner) -> Option<Event> {
         true => "No leader answers it. Check the nodes' disks and network".to_owned(),
         false => format!("It has no answer from {}. Either they are down, or it is cut off", words::some(missing)),
     };
+    let own = cluster.nodes.iter().find(|node| node.id == id).and_then(failure);
+    let cause = own.map_or(cause, |check| format!("It fails its self-check: {}", check.problems.join("; ")));
     let detail = format!(
         "It reaches {answering} of {all} voters. {cause}. It accepts no changes, and refuses Sessions once its data is older than \
          `viewAgeMax`. Run `octelium-node status` there."
@@ -83,6 +118,14 @@ pub(crate) fn no_disk(inner: &Inner) -> Option<Event> {
     let (state, remedy) = if replica.disk_stall().is_zero() { FULL } else { STALLED };
     let detail = format!("It leads the cluster, so changes and log-ins wait or fail. {remedy}");
     outage(inner, format!("Node {:016x} {state}", replica.node_id()), detail)
+}
+
+/// About this node, which leads, and whose heartbeats still pass.
+pub(crate) fn no_commit(inner: &Inner) -> Option<Event> {
+    let replica = &inner.store.replica;
+    let cause = replica.commit_stall_cause()?;
+    let detail = format!("Changes and revocations wait: {cause}. Check the network to those nodes, and their disks.");
+    outage(inner, format!("Node {:016x} can't commit changes", replica.node_id()), detail)
 }
 
 fn outage(inner: &Inner, title: String, detail: String) -> Option<Event> {
@@ -127,6 +170,12 @@ fn fault_of(node: &Node) -> Option<(&'static str, bool, &'static str, String)> {
             let span = words::span(node.disk_stall_milliseconds / 1000);
             ("stall", true, STALLED.0, format!("A write has taken {span}. {}", STALLED.1))
         }
+        _ if let Some(check) = failure(node) => (
+            "check",
+            true,
+            "fails its self-check",
+            format!("At {}, {}. {}", node.address, check.problems.join("; "), check.remedy),
+        ),
         Node { lag: LAG_MAX.., .. } => {
             let detail = format!("It lacks {} log entries. Check its disk and network.", words::number(node.lag));
             ("lag", false, "lags behind", detail)
@@ -154,7 +203,7 @@ mod tests {
         let hidden = |node: &Node| hidden_by(fault_of(node).unwrap().0);
         let skewed = Node { is_reachable: true, clock_skew_milliseconds: Some(9000), ..Node::default() };
         assert!(hidden(&skewed).is_empty());
-        assert_eq!(hidden(&Node { is_disk_full: true, ..skewed }), ["stall", "lag", "unready", "clock"]);
+        assert_eq!(hidden(&Node { is_disk_full: true, ..skewed }), ["stall", "check", "lag", "unready", "clock"]);
         assert_eq!(hidden(&Node::default()), FAULTS);
     }
 

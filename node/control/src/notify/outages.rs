@@ -123,6 +123,7 @@ async fn round(inner: &Inner, health: &mut Health) -> Vec<String> {
         Some(_) if before.problem.is_some() => before.problem.clone(),
         Some(Fault::NoQuorum) => Box::pin(events::no_quorum(inner)).await,
         Some(Fault::Disk) => events::no_disk(inner),
+        Some(Fault::NoCommit) => events::no_commit(inner),
         None => None,
     };
     shared.send_if_modified(|own| {
@@ -154,6 +155,8 @@ enum Fault {
     NoQuorum,
     /// This node leads, and its disk holds up the log.
     Disk,
+    /// This node leads and has a quorum, but its entries don't get to most voters.
+    NoCommit,
 }
 
 async fn fault(inner: &Inner) -> Option<Fault> {
@@ -165,7 +168,7 @@ async fn fault(inner: &Inner) -> Option<Fault> {
     }
     // The others refuse a node that was removed, and have no outage.
     let is_lost = inner.store.views.freshness.is_quorum_lost() && Box::pin(replica.reaches_majority()).await.is_ok();
-    is_lost.then_some(Fault::NoQuorum)
+    if is_lost { Some(Fault::NoQuorum) } else { replica.commit_stall_cause().map(|_| Fault::NoCommit) }
 }
 
 /// Since when this node has had a fault, or none.

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use octelium_api::control::{DependencyCheck, DependencyFault};
 use octelium_consensus::{
     Member,
@@ -25,7 +25,10 @@ use super::{
     regular::{Schedule, TICK},
     warning,
 };
-use crate::{Control, Inner, cluster::archive::Destination};
+use crate::{
+    Control, Inner,
+    cluster::{archive::Destination, nodes},
+};
 
 /// The start has just unwrapped the key, but its credential may have been good only once.
 const FIRST_AFTER: Duration = Duration::from_secs(30);
@@ -37,6 +40,7 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 const SLOW_AFTER: Duration = Duration::from_secs(10);
 /// Whoever watches the cluster's status causes a round this often at most.
 const STATUS_AGE_SECONDS_MAX: u64 = 15;
+const NODE: &str = "node";
 const POLL_FIRST: Duration = Duration::from_millis(10);
 
 /// Nodes exchange these: never change or reuse a tag. An empty one only reads.
@@ -122,7 +126,8 @@ pub(super) async fn run(control: &Control, archive: &Arc<dyn Destination>) {
         if mode == Mode::Asked {
             probes.extend(Dependency::archive(inner, archive).map(|archive| archive.probe(control, mode)));
         }
-        let checks = join_all(probes).await;
+        let self_check = OptionFuture::from((mode == Mode::Asked).then(|| inner.store.replica.check_now()));
+        let (checks, _) = tokio::join!(join_all(probes), self_check);
         rounds.lock().end(mode, checks);
     }
 }
@@ -166,10 +171,13 @@ async fn ask(inner: &Inner, member: &Member, request: &Request, within: Duration
     Ok(response)
 }
 
-/// Has every node run its probes. A node that doesn't has a row that says why.
+/// Has every node run its probes and its self-check. Each has a row for the latter, which also says why it ran neither.
 pub(super) async fn check_nodes(inner: &Inner) -> Vec<DependencyCheck> {
+    let replica = &inner.store.replica;
+    replica.sample_whole_state().await;
+
     let request = &Request { age_seconds_max: Some(0), is_check: true };
-    let checking = inner.store.replica.known_members().into_iter().map(|member| async move {
+    let checking = replica.known_members().into_iter().map(|member| async move {
         let fault = match ask(inner, &member, request, CHECK_WITHIN).await {
             Ok(response) if response.ended >= response.awaited => return response.checked,
             Ok(_) => failure(format!("its probes didn't end within {CHECK_WITHIN:?}"), "Check its KMS and its disk."),
@@ -179,9 +187,20 @@ pub(super) async fn check_nodes(inner: &Inner) -> Vec<DependencyCheck> {
             ),
             Err(why) => failure(format!("it {why}"), "See `octeliumctl cluster status`, and try again."),
         };
-        vec![DependencyCheck { kind: "node".to_owned(), name: format!("{:016x}", member.id), fault: Some(fault) }]
+        vec![DependencyCheck { kind: NODE.to_owned(), name: format!("{:016x}", member.id), fault: Some(fault) }]
     });
-    join_all(checking).await.concat()
+    let mut checks = join_all(checking).await.concat();
+
+    for node in nodes::self_check::cluster_once_checked(inner).await.nodes {
+        if !checks.iter().any(|check| check.kind == NODE && check.name == node.id) {
+            checks.push(DependencyCheck {
+                kind: NODE.to_owned(),
+                fault: nodes::self_check::fault(&node),
+                name: node.id,
+            });
+        }
+    }
+    checks
 }
 
 /// The IDs of the nodes that wouldn't start again.

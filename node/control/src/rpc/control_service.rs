@@ -254,7 +254,7 @@ serve!(impl ControlService for ControlApi {
     async fn get_cluster(&self, request: Request<GetClusterRequest>) -> Result<Response<api::Cluster>, Status> {
         actor(&request, SERVICE, "GetCluster")?;
         let (mut cluster, without_key, capacity) =
-            tokio::join!(nodes::cluster(&self.0), probes::nodes_without_key(&self.0), crate::events::capacity::of_cluster(&self.0));
+            tokio::join!(nodes::self_check::cluster_once_checked(&self.0), probes::nodes_without_key(&self.0), crate::events::capacity::of_cluster(&self.0));
         cluster.capacity = capacity;
         for node in &mut cluster.nodes {
             node.is_key_unavailable = without_key.contains(&node.id);

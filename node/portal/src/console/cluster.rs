@@ -4,7 +4,7 @@ use askama::Template;
 use octelium_api::{
     control::{
         ArchiveStatus, Certificate, GetClusterRequest, ListCertificatesRequest, Node, ZoneStatus, archive_status,
-        certificate, node::Role,
+        certificate, node::Role, self_check,
     },
     core::{ListSessionOptions, Session, SessionList},
 };
@@ -115,6 +115,8 @@ async fn connected(console: &Console) -> Option<SessionList> {
 impl NodeRow {
     fn of(node: Node) -> Self {
         let own = |text: String| if node.is_reachable { text } else { "–".to_owned() };
+        let check = node.self_check.clone().unwrap_or_default();
+        let findings: Vec<_> = check.problems.iter().chain(&check.damage).map(String::as_str).collect();
         Self {
             role: match node.role() {
                 Role::Leader => "Leader",
@@ -127,12 +129,16 @@ impl NodeRow {
                 () if node.is_disk_full => state("bad", "Disk full"),
                 () if node.disk_stall_milliseconds > 0 => state("bad", "Disk stalled"),
                 () if node.is_stopping => state("warn", "Stopping"),
+                () if check.result() == self_check::Result::Failed => state("bad", "Failed"),
                 () if node.is_drained => state("warn", "Drained"),
+                () if check.result() == self_check::Result::Blocked => state("warn", "Blocked"),
                 // Gossip says nothing of the node that answers.
                 () if node.is_heard == Some(true) && !node.is_ready => state("warn", "Not ready"),
-                () => state("good", "Ready"),
+                () if check.result() == self_check::Result::Passed => state("good", "Ready"),
+                () if check.result() == self_check::Result::Pending => state("warn", "Checking"),
+                () => state("warn", "Not checked"),
             },
-            reason: cut(&node.unreachable_reason, 200),
+            reason: cut(&(findings.join("; ") + &node.unreachable_reason), 300),
             version: own(cut(&node.version, 40)),
             lag: words::number(node.lag),
             load: if node.is_heard == Some(true) { words::number(node.load) } else { "–".to_owned() },

@@ -10,7 +10,7 @@ use octelium_actors::{
     membership::envelope::DropReason, rate_limiter::counters::WaitOutcome, router::balancing::Condition,
     supervisor::Restarts,
 };
-use octelium_consensus::drained_key;
+use octelium_consensus::{check::Health, drained_key};
 use octelium_http::{memory::Pressure, occupancy::Occupancy};
 use octelium_proxy::{
     inbound::{admission::AdmissionError, shed},
@@ -43,6 +43,7 @@ impl Sources {
         self.kept_records(&mut out);
         self.pools(&mut out);
         self.health(&mut out);
+        self.self_check(&mut out);
         memory(&mut out);
         out.0
     }
@@ -97,6 +98,22 @@ impl Sources {
             "How long a write takes while the disk hangs, fails or is slow",
             stall,
         );
+    }
+
+    fn self_check(&self, out: &mut Out) {
+        let own = self.replica.node_id();
+        let known = self.replica.known_health();
+        let has_passed = known.get(&own) == Some(&Health::Passed);
+        out.gauge("octelium.self_check_passed", "1 if this node's self-check has passed", f64::from(has_passed));
+
+        let named = known.iter().filter(|(id, health)| **id == own || **health == Health::Failed);
+        let named: Vec<_> =
+            named.map(|(id, health)| (format!("{id:016x}"), f64::from(*health == Health::Failed))).collect();
+        let failed: Vec<_> = named.iter().map(|(node, has_failed)| ([("node", node.as_str())], *has_failed)).collect();
+        out.gauges("octelium.self_check_failed", "1 for a node that the self-checks find at fault", &failed);
+
+        let help = "Files of the log and snapshots that were found damaged or missing";
+        out.counter("octelium.damaged_files", help, self.replica.damaged_files());
     }
 
     fn dependencies(&self, out: &mut Out) {

@@ -134,12 +134,11 @@ async fn the_groups_of_okta_and_authentik_replace_the_claim_and_follow_the_rules
     assert_eq!(status().await, 403);
     office.configure(enable(staff_from("All"))).await;
     assert_eq!(status().await, 200);
-    let index = || office.cluster.node.control.watch().borrow().index();
-    let before = index();
+    let before = office.cluster.written();
     scim.patch(&path, &[rename[0].clone(), members("add", &[&id])]).await;
     let mut shown = scim.get(&format!("Users/{id}")).await;
     assert_eq!(scim.send("PUT", &format!("Users/{id}"), &shown).await.json(), shown);
-    assert_eq!((index(), status().await), (before, 200), "what changes nothing writes nothing");
+    assert_eq!((office.cluster.written(), status().await), (before, 200), "what changes nothing writes nothing");
     scim.patch(&path, &[json!({ "op": "remove", "path": format!(r#"members[value eq "{id}"]"#) })]).await;
     assert_eq!(status().await, 403);
 

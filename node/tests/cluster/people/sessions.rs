@@ -60,8 +60,9 @@ async fn a_log_out_ends_the_session_on_all_hosts_and_polling_stores_nothing() {
     assert_eq!(browser.open(WIKI).await.url.path(), "/login", "the log-in waits for a click");
     assert_eq!(who(&elsewhere).await, "alice");
 
-    let index = || office.cluster.node.control.watch().borrow().index();
-    let (before, mut connection) = (index(), office.cluster.connect_tls("wiki").await);
+    let written = || office.cluster.written();
+    let before = written();
+    let mut connection = office.cluster.connect_tls("wiki").await;
     let cookie = format!("{HOST_COOKIE}={}", copy.cookies(WIKI)[HOST_COOKIE]);
     let poll = get("wiki", "/poll").header("Cookie", &cookie).header("Sec-Fetch-Mode", "cors");
     for _ in 0..1000 {
@@ -69,7 +70,7 @@ async fn a_log_out_ends_the_session_on_all_hosts_and_polling_stores_nothing() {
         assert_eq!((answer.status, answer.header("set-cookie")), (401, None));
     }
     office.browser().open_until(WIKI, "/callback").await;
-    assert_eq!(index(), before, "neither polls nor a log-in that has only begun");
+    assert_eq!(written(), before, "neither polls nor a log-in that has only begun");
 
     let third = office.logged_in("alice").await;
     let page = third.open(&format!("{PORTAL}/sessions")).await;

@@ -138,7 +138,7 @@ async fn a_team_checks_and_sees_only_its_own_services() {
         Some(response.into_inner().checks.len())
     };
 
-    assert_eq!(checked(root).await, Some(3));
+    assert_eq!(checked(root).await, Some(4));
     assert_eq!(checked(&teams.ann).await, Some(1));
     assert_eq!(checked(&teams.bea).await, Some(0));
     assert_eq!(checked(&teams.vic).await, None, "a viewer makes no calls");

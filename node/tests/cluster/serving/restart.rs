@@ -142,8 +142,9 @@ async fn a_restart_checks_the_new_program_and_follows_its_settings() {
         }
         assert!(TcpStream::connect(added).await.is_ok() && TcpStream::connect(dropped).await.is_err());
     }
-    // No check reads this file.
-    fs::write(data.join("raft/vote"), "torn").unwrap();
+    // No check looks at this file, which a start replaces.
+    fs::remove_file(data.join("ca.pem")).unwrap();
+    fs::create_dir(data.join("ca.pem")).unwrap();
     assert_refused(&data, 1, "the node has stopped: ").await;
 }
 
