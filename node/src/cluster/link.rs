@@ -192,6 +192,7 @@ impl Inner {
 
     async fn sender(self: &Arc<Self>, node: u64, address: &str, method: Method) -> Result<Sender, String> {
         if method == Method::Dial {
+            self.check_name(address).await?;
             return self.open(node, address).await;
         }
 
@@ -215,6 +216,17 @@ impl Inner {
         let Some(ip) = self.locate.as_ref().and_then(|locate| locate(address)) else { return by_name.await };
         let by_name = tokio::time::sleep(NAME_DELAY).then(|()| by_name).boxed();
         Ok(select_ok([attempt(ip.to_string()), by_name]).await?.0)
+    }
+
+    /// Looks a node's name up as a new process would have to, unless a pod's address is known without it.
+    async fn check_name(&self, address: &str) -> Result<(), String> {
+        let is_known = address.parse::<SocketAddr>().is_ok()
+            || self.locate.as_ref().is_some_and(|locate| locate(address).is_some());
+        let Some((host, _)) = address.rsplit_once(':').filter(|_| !is_known) else { return Ok(()) };
+        match tokio::time::timeout(CONNECT_WITHIN, RESOLVER.check(host)).await {
+            Ok(found) => found.map_err(|error| format!("looking up `{host}`: {error}")),
+            Err(_) => Err(format!("DNS doesn't answer for `{host}` within {} s", CONNECT_WITHIN.as_secs())),
+        }
     }
 
     async fn open(&self, node: u64, address: &str) -> Result<Sender, String> {

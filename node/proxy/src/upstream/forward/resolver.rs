@@ -116,6 +116,12 @@ struct Known {
     fresh_until: Instant,
 }
 
+async fn ended(mut outcome: watch::Receiver<Outcome>) -> io::Result<Addresses> {
+    let ended = outcome.wait_for(Option::is_some).await.map_err(io::Error::other)?;
+    let ended = ended.as_ref().ok_or(io::ErrorKind::NotFound)?;
+    ended.clone().map_err(|error| io::Error::other(&*error))
+}
+
 impl Resolver {
     /// A resolver that asks the system, with threads and names of its own.
     pub fn of_system() -> Arc<Self> {
@@ -134,10 +140,26 @@ impl Resolver {
         self.resolve_for(host, None).await
     }
 
-    /// The same within the share of the team with this uid.
+    /// Tests that a lookup of `host` works now, which its last known addresses would hide for a while.
+    ///
+    /// # Errors
+    /// As those of [`Self::resolve`], and if no name server answers.
+    pub async fn check(self: &Arc<Self>, host: &str) -> io::Result<()> {
+        let began = Instant::now();
+        let (_, outcome) = self.begin(&mut self.table.lock(), host, None, began)?;
+        ended(outcome).await?;
+
+        let table = self.table.lock();
+        match table.names.get(host).and_then(|name| name.known.as_ref()) {
+            Some(known) if known.since < began => Err(io::Error::other("DNS doesn't answer")),
+            _ => Ok(()),
+        }
+    }
+
+    /// The same as [`Self::resolve`] within the share of the team with this uid.
     pub(super) async fn resolve_for(self: &Arc<Self>, host: &str, team: Option<&str>) -> io::Result<Addresses> {
         let now = Instant::now();
-        let (mut outcome, known, since) = {
+        let (outcome, known, since) = {
             let mut table = self.table.lock();
             let known = table.names.get(host).and_then(|name| name.known.as_ref());
             if let Some(known) = known.filter(|known| now < known.fresh_until) {
@@ -147,11 +169,7 @@ impl Resolver {
             let (since, outcome) = self.begin(&mut table, host, team, now)?;
             (outcome, known, since)
         };
-        let found = async {
-            let ended = outcome.wait_for(Option::is_some).await.map_err(io::Error::other)?;
-            let ended = ended.as_ref().ok_or(io::ErrorKind::NotFound)?;
-            ended.clone().map_err(|error| io::Error::other(&*error))
-        };
+        let found = ended(outcome);
         match known {
             None => found.await,
             Some(known) => timeout_at((since + REFRESH_TIMEOUT).into(), found).await.unwrap_or(Ok(known)),
