@@ -54,6 +54,9 @@ struct Sim {
     /// With --raft: so many nodes in three zones, each of which is lost in turn
     #[arg(long, requires = "raft", conflicts_with = "regions", value_parser = clap::value_parser!(u8).range(3..=64))]
     nodes: Option<u8>,
+    /// With --raft: one partial failure that stays, such as a slow link, a closed port or a damaged file
+    #[arg(long, requires = "raft", conflicts_with_all = ["regions", "nodes", "seconds"])]
+    partial: bool,
     /// Prints what happened in a run with --raft
     #[arg(long, requires = "raft")]
     trace: bool,
@@ -169,6 +172,7 @@ fn simulate_raft(arguments: &Sim) -> anyhow::Result<ExitCode> {
     for seed in seeds {
         let report = match arguments.nodes {
             Some(nodes) => raft::run_in_zones(seed, arguments.seconds, nodes.into(), None)?,
+            None if arguments.partial => raft::partial::run(seed, None)?,
             None if arguments.regions => raft::run_spread(seed, arguments.seconds)?,
             None => raft::run(seed, arguments.seconds, None)?,
         };
@@ -190,7 +194,13 @@ fn simulate_raft(arguments: &Sim) -> anyhow::Result<ExitCode> {
             );
             report.broken.iter().for_each(|broken| println!("  {broken}"));
         }
-        if !report.broken.is_empty() {
+        if !report.broken.is_empty() && arguments.partial {
+            broken += 1;
+            let fault = raft::partial::fault_of(seed);
+            println!(
+                "  to see {fault:?} again: cargo run -p octelium-chaos-tests -- sim --raft --partial --seed {seed} --trace"
+            );
+        } else if !report.broken.is_empty() {
             broken += 1;
             println!(
                 "  to see it again: cargo run -p octelium-chaos-tests -- sim --raft --seed {seed} --seconds {}{}{} --trace",

@@ -7,6 +7,7 @@ mod clients;
 mod faults;
 mod network;
 mod node;
+pub mod partial;
 mod settle;
 mod zones;
 
@@ -35,6 +36,7 @@ use crate::{
     },
     sim::Random,
 };
+use network::Defects;
 use node::Node;
 
 /// The simulated seconds of a run, if nothing else is said.
@@ -80,6 +82,11 @@ struct World {
     nodes: Vec<Node>,
     /// Ways on which nothing passes, from and to.
     cut: BTreeSet<(usize, usize)>,
+    defects: Defects,
+    /// Where nodes look for those that have moved.
+    seeds: Vec<String>,
+    /// The run has one lasting fault, see [`partial`].
+    is_partial: bool,
     /// In microseconds, on average.
     delay: u64,
     /// Of a hundred messages.
@@ -118,6 +125,9 @@ impl World {
             directory,
             nodes: Vec::new(),
             cut: BTreeSet::new(),
+            defects: Defects::default(),
+            seeds: Vec::new(),
+            is_partial: false,
             delay: 500,
             lost: 0,
             is_spread,
@@ -250,16 +260,10 @@ fn run_on(
     is_spread: bool,
     zoned_nodes: Option<usize>,
 ) -> anyhow::Result<Report> {
-    let memory = std::path::Path::new("/dev/shm");
-    let directory = match memory.is_dir() {
-        true => tempfile::tempdir_in(memory)?,
-        false => tempfile::tempdir()?,
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
-    runtime.block_on(async {
-        let world: Shared =
-            Arc::new(Mutex::new(World::new(seed, bug, is_spread, zoned_nodes, directory.path().to_owned())));
-        node::found(&world).await?;
+    simulate(async |directory| {
+        let world: Shared = Arc::new(Mutex::new(World::new(seed, bug, is_spread, zoned_nodes, directory)));
+        let others = 2 + world.lock().random.below(3);
+        node::found(&world, zoned_nodes.unwrap_or(1 + others as usize)).await?;
         let callers = clients::begin(&world);
         let looking = begin_looking(&world);
         if zoned_nodes.is_some() {
@@ -283,6 +287,17 @@ fn run_on(
         };
         Ok(report)
     })
+}
+
+/// Gives a run its paused time, and a folder for its disks.
+fn simulate(run: impl AsyncFnOnce(PathBuf) -> anyhow::Result<Report>) -> anyhow::Result<Report> {
+    let memory = std::path::Path::new("/dev/shm");
+    let directory = match memory.is_dir() {
+        true => tempfile::tempdir_in(memory)?,
+        false => tempfile::tempdir()?,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
+    runtime.block_on(run(directory.path().to_owned()))
 }
 
 /// Starts a task of the simulation itself, outside of all machines. It ends with the run, if not before.

@@ -49,7 +49,12 @@ impl Client {
             let (wait, what) = {
                 let mut world = self.world.lock();
                 // A run with zones is long, and its reports must often wait for their batch.
-                let mean_micros = if world.zoned_nodes.is_some() { 1_000_000 } else { 60_000 };
+                let mean_micros = match () {
+                    // Snapshots would replace damaged files before any check does.
+                    () if world.is_partial => 8_000_000,
+                    () if world.zoned_nodes.is_some() => 1_000_000,
+                    () => 60_000,
+                };
                 (world.random.exponential(mean_micros), world.random.below(100))
             };
             sleep(Duration::from_micros(wait)).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use octelium_consensus::{Command, Start, Write, drained_key};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{Shared, World, node, spawn};
+use super::{Defects, Shared, World, node, spawn};
 
 /// Breaks something every now and then until `ends`.
 pub async fn until(world: &Shared, ends: Instant) -> anyhow::Result<()> {
@@ -49,6 +49,7 @@ impl World {
     pub fn heal(&mut self) {
         (self.delay, self.lost) = (500, 0);
         self.cut.clear();
+        self.defects = Defects::default();
         self.note("the network is healed");
     }
 

@@ -1,6 +1,7 @@
 //! Requests and answers that are late, lost or doubled, and overtake each other.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -11,7 +12,7 @@ use octelium_consensus::transport::{Link, LinkError, Method, Parts};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{World, spawn};
@@ -24,6 +25,45 @@ pub struct Port {
     pub world: Weak<Mutex<World>>,
     pub from: usize,
 }
+
+/// What is wrong with a network that still carries something.
+#[derive(Default)]
+pub struct Defects {
+    /// From and to whom no request passes. Answers to requests the other way do, as behind a firewall.
+    pub closed: BTreeSet<(usize, usize)>,
+    /// The same for new connections only.
+    pub no_new: BTreeSet<(usize, usize)>,
+    /// This node's long messages are lost, as with a wrong MTU.
+    pub loses_long: Option<usize>,
+    /// What each node can send in a second. The rest waits, in a queue without a limit.
+    pub bytes_per_second: Option<u64>,
+    /// When each node's queue is empty again.
+    idle_at: BTreeMap<usize, Instant>,
+    pub sent_bytes: u64,
+}
+
+impl Defects {
+    /// Queues so many bytes at a node, and returns how long it takes until they have left.
+    fn queue(&mut self, node: usize, bytes: usize) -> Duration {
+        let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
+        self.sent_bytes += bytes as u64;
+
+        let now = Instant::now();
+        let idle_at = self.idle_at.entry(node).or_insert(now);
+        *idle_at = now.max(*idle_at) + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+        *idle_at - now
+    }
+
+    fn drops(&self, from: usize, to: usize, method: Method, bytes: usize) -> bool {
+        self.closed.contains(&(from, to))
+            || method == Method::Dial && self.no_new.contains(&(from, to))
+            || self.loses_long == Some(from) && bytes > LONG_BYTES
+    }
+}
+
+/// The headers of a message.
+const HEAD_BYTES: usize = 100;
+const LONG_BYTES: usize = 16 << 10;
 
 /// What the network does with a request.
 struct Fate {
@@ -84,24 +124,31 @@ impl Link for Port {
                 |reason: &str| LinkError::Unreachable { node, address: address.clone(), reason: reason.to_owned() };
             let no_answer =
                 |reason: &str| LinkError::NoAnswer { node, address: address.clone(), reason: reason.to_owned() };
-            let parts: Vec<Bytes> = request.try_collect().await.map_err(|reason| no_answer(&reason))?;
+            let queue = |bytes| world.upgrade().map_or(Duration::ZERO, |world| world.lock().defects.queue(from, bytes));
+            let parts = request.inspect_ok(|part| _ = queue(part.len())).try_collect::<Vec<Bytes>>();
+            let parts = parts.await.map_err(|reason| no_answer(&reason))?;
+            let queued = queue(HEAD_BYTES);
+
             let (sender, answer) = oneshot::channel();
             {
                 let world = world.upgrade().ok_or_else(|| unreachable("the run is over"))?;
                 let mut held = world.lock();
-                let to = address.trim_start_matches('n').parse().unwrap_or(usize::MAX);
+                let to = held.nodes.iter().position(|of| of.address == address).unwrap_or(usize::MAX);
                 if held.nodes.get(to).is_none_or(|of| !of.is_running() || of.id != node) {
                     return Err(unreachable("nobody is there"));
                 }
                 let bytes: usize = parts.iter().map(Bytes::len).sum();
-                let fate = held.send(from, to, &format!("{} of {bytes} bytes", method.name()));
+                let mut fate = held.send(from, to, &format!("{} of {bytes} bytes", method.name()));
+                if held.defects.drops(from, to, method, bytes) {
+                    fate = Fate { there: None, back: None, again: None };
+                }
                 let source = held.nodes[from].id;
                 let delivery = Delivery { world: Arc::downgrade(&world), source, to, node, method, parts };
                 if let Some(after) = fate.again {
-                    delivery.clone().deliver(after, None, oneshot::channel().0);
+                    delivery.clone().deliver(queued + after, None, oneshot::channel().0);
                 }
                 match fate.there {
-                    Some(after) => delivery.deliver(after, fate.back, sender),
+                    Some(after) => delivery.deliver(queued + after, fate.back, sender),
                     None => breaks_later(sender),
                 }
             }
@@ -153,7 +200,9 @@ impl Delivery {
             let Ok(answer) = answering.await else { return };
             match back {
                 Some(back) => {
-                    sleep(back).await;
+                    let bytes = HEAD_BYTES + answer.as_ref().map_or(0, Bytes::len);
+                    let queued = self.world.upgrade().map(|world| world.lock().defects.queue(self.to, bytes));
+                    sleep(queued.unwrap_or_default() + back).await;
                     sender.send(answer.map_err(|error| error.to_string())).ok();
                 }
                 None => breaks_later(sender),

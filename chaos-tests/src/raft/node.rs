@@ -1,18 +1,22 @@
 //! A node: its disk, and the machine that runs on it just now.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, Weak},
+};
 
 use anyhow::Context;
 use octelium_consensus::{
     Error, Freshness, Options, Peers, Replica, Start, boot_time_ns,
     simulation::{Boot, InjectedBug, Machine, SimulatedDisk, at_boot_time},
 };
+use parking_lot::Mutex;
 use tokio::{
     task::JoinHandle,
     time::{Duration, sleep},
 };
 
-use super::{Shared, network::Port};
+use super::{Shared, World, network::Port};
 
 /// A seat is given away after this silence.
 pub const VOTER_GRACE: Duration = Duration::from_secs(3);
@@ -21,6 +25,7 @@ const TRIES: usize = 1_000;
 
 pub struct Node {
     pub directory: PathBuf,
+    pub address: String,
     pub disk: SimulatedDisk,
     /// `None` after a power failure.
     pub boot: Option<Boot>,
@@ -34,6 +39,8 @@ pub struct Node {
     pub seen: u64,
     /// It was removed from the group, and isn't started any more.
     pub is_gone: bool,
+    /// Why it has ended by itself.
+    pub failure: Option<String>,
     pub panics: u64,
 }
 
@@ -56,17 +63,15 @@ impl Node {
     }
 }
 
-pub fn address(number: usize) -> String {
+fn address(number: usize) -> String {
     format!("n{number}")
 }
 
-/// A founder and two to four others, or as many as the zones are to have.
-pub async fn found(world: &Shared) -> anyhow::Result<()> {
+/// A founder, and others that join it.
+pub async fn found(world: &Shared, nodes: usize) -> anyhow::Result<()> {
     add(world)?;
     start(world, 0, Start::Bootstrap).await?;
-    let others = 2 + world.lock().random.below(3);
-    let others = world.lock().zoned_nodes.map_or(others, |nodes| nodes as u64 - 1);
-    for _ in 0..others {
+    for _ in 1..nodes {
         let number = add(world)?;
         start(world, number, Start::Join).await?;
         join(world, number, 0).await;
@@ -82,6 +87,7 @@ pub fn add(world: &Shared) -> anyhow::Result<usize> {
     let disk = SimulatedDisk::new(world.directory.join(format!("graves-{number}")))?;
     world.nodes.push(Node {
         directory,
+        address: address(number),
         disk,
         boot: None,
         freshness: Freshness::default(),
@@ -91,6 +97,7 @@ pub fn add(world: &Shared) -> anyhow::Result<usize> {
         starts: 0,
         seen: 0,
         is_gone: false,
+        failure: None,
         panics: 0,
     });
     Ok(number)
@@ -104,7 +111,8 @@ pub async fn join(world: &Shared, new: usize, old: usize) -> bool {
             return false;
         };
         let (replica, id) = (replica.clone(), world.nodes[new].id);
-        (id, machine.spawn(async move { replica.add_member(id, &address(new)).await }))
+        let address = world.nodes[new].address.clone();
+        (id, machine.spawn(async move { replica.add_member(id, &address).await }))
     };
     let joined = tokio::time::timeout(Duration::from_secs(20), asked).await;
     let is_joined = matches!(joined, Ok(Ok(Ok(()))));
@@ -156,16 +164,18 @@ async fn create(options: Options, bug: Option<InjectedBug>) -> Result<(Replica, 
 fn boot(world: &Shared, number: usize, start: Start) -> (Machine, Options) {
     let mut held = world.lock();
     let (random, bug) = (held.random.next(), held.bug);
+    let seeds = held.seeds.clone();
+    let voter_grace = if held.is_partial { Duration::from_mins(10) } else { VOTER_GRACE };
     let node = &mut held.nodes[number];
     node.starts += 1;
     let machine = Machine::new(node.disk.clone(), *node.boot.get_or_insert(Boot::new(random)), random, bug);
     node.machine = Some(machine.clone());
     let peers = Peers {
         link: Arc::new(Port { world: Arc::downgrade(world), from: number }),
-        address: address(number),
-        seeds: Vec::new(),
+        address: node.address.clone(),
+        seeds,
         seats: 5,
-        voter_grace: VOTER_GRACE,
+        voter_grace,
     };
     let directory = Options::new(&node.directory);
     (machine, Options { snapshot_after: 40, segment_bytes: 4_096, peers: Some(peers), start, ..directory })
@@ -178,9 +188,15 @@ fn take(
     replica: Replica,
     freshness: Freshness,
 ) -> JoinHandle<Result<(), Error>> {
+    let shared = Arc::downgrade(world);
     let mut world = world.lock();
     world.note(&format!("n{number} started as {:x}", replica.node_id()));
-    world.stored_state.started(number, replica.state());
+    if replica.is_refetching() && !world.is_partial {
+        world.breaks(format!("starts again: n{number} has found its files damaged"));
+    }
+    if !world.is_partial {
+        world.stored_state.started(number, replica.state());
+    }
     let node = &mut world.nodes[number];
     node.id = replica.node_id();
     // It may have been switched off meanwhile.
@@ -191,7 +207,44 @@ fn take(
     }
     world.tell_zone(number);
     machine.spawn(freshness.keep(replica.clone()));
-    machine.spawn(async move { replica.ready().await })
+    // Many nodes' greetings would be most of a run.
+    if world.zoned_nodes.is_none() {
+        machine.spawn(keep_greeting(replica.clone()));
+        machine.spawn(replica.clone().search_voters());
+        machine.spawn(replica.clone().keep_checking());
+        machine.spawn(end_on_failure(shared, number, replica.clone()));
+    }
+
+    let address = world.nodes[number].address.clone();
+    machine.spawn(async move {
+        replica.ready().await?;
+        if replica.known_members().iter().any(|member| member.id == replica.node_id() && member.address != address) {
+            replica.add_member(replica.node_id(), &address).await?;
+        }
+        Ok(())
+    })
+}
+
+async fn keep_greeting(replica: Replica) {
+    loop {
+        tokio::join!(biased; replica.greet(), sleep(Duration::from_millis(500)));
+    }
+}
+
+/// Ends the node as its program would. A machine that was switched off runs this no further.
+async fn end_on_failure(world: Weak<Mutex<World>>, number: usize, replica: Replica) {
+    let reason = replica.failed().await;
+    let Some(world) = world.upgrade() else { return };
+    let mut world = world.lock();
+    match world.is_partial {
+        true => world.note(&format!("n{number} ends: {reason}")),
+        false => world.breaks(format!("keeps running: n{number} ends: {reason}")),
+    }
+
+    let node = &mut world.nodes[number];
+    node.failure = Some(reason);
+    node.is_gone = true;
+    node.switch_off();
 }
 
 fn refuse(world: &Shared, number: usize, machine: &Machine, error: Error) {

@@ -3,6 +3,7 @@
 mod budgets;
 mod invariants;
 mod limits;
+mod partial;
 mod raft;
 mod slots;
 #[path = "../../../.ci/tier.rs"]
