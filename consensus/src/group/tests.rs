@@ -1,4 +1,5 @@
 mod questions;
+mod repairs;
 
 use std::{collections::HashMap, future::Future, path::Path};
 
