@@ -513,7 +513,7 @@ fn every_page_is_listed_and_every_link_leads_somewhere() {
 
 #[test]
 fn every_failure_mode_names_tests_that_exist() {
-    let mut paths = Vec::from(["actors/src", "consensus/src", "node"].map(|top| root().join(top)));
+    let mut paths = Vec::from(["actors/src", "chaos-tests/tests", "consensus/src", "node"].map(|top| root().join(top)));
     let mut code = String::new();
     while let Some(path) = paths.pop() {
         if path.is_dir() {
