@@ -45,14 +45,22 @@ async fn what_does_not_fit_is_refused_and_access_can_still_be_ended() {
     let empty_changes = field(3, Vec::new()).repeat(1_000_000);
     assert_exhausted(api.raw("/octelium.control.v1.ControlService/Apply", empty_changes).await, "reading this request");
 
-    let owner = api.with(&person(&api, "ann", &["payments-leads"]).await);
+    let ann = person(&api, "ann", &["payments-leads"]).await;
+    let owner = api.with(&ann);
     api.apply(&[team("payments", json!({}))]).await;
-    assert_exhausted(apply(&owner, large_configs(0..6, ".payments", b'a')).await, "your share");
-    apply(&api, large_configs(0..6, ".payments", b'a')).await.unwrap();
-    apply(&owner, large_configs(6..7, ".payments", b'a')).await.unwrap();
+    // This change needs 61 MiB, which is more than a third of the memory even if all of it is free.
+    assert_exhausted(apply(&owner, large_configs(0..4, ".payments", b'a')).await, "your share");
+
+    // The allocator keeps a varying part of what the refused calls have used, and that counts as taken.
+    node.kill().await;
+    let node = start("192MiB").await;
+    let api = node.api().await;
+    let owner = api.with(&ann);
+    apply(&api, large_configs(0..4, ".payments", b'a')).await.unwrap();
+    apply(&owner, large_configs(4..5, ".payments", b'a')).await.unwrap();
 
     // Each is 1 % of the memory.
-    for number in 7..41 {
+    for number in 5..41 {
         apply(&api, large_configs(number..number + 1, "", b'a')).await.unwrap();
     }
     api.caller("bob").await;
