@@ -8,7 +8,7 @@ use std::sync::{
 
 use aws_lc_rs::digest;
 use octelium_api::{
-    Kind, Object,
+    Object,
     core::{
         Session,
         identity_provider::spec::OidcIdentityToken,
@@ -208,7 +208,7 @@ impl Issuers {
             })),
             session: Resource::new(Arc::new(Stored { object, sealed: None, created_index: 0 })),
             policies: Vec::new(),
-            budgets_index: self.table.state.changed_index(Kind::Budget),
+            index: self.table.changed_index(),
             reads: user.policies.iter().fold(Reads::default(), |reads, policy| reads | policy.reads()),
             was_hit: false.into(),
             principal: Principal::new(user.clone(), &CredentialState::default(), Box::default()),

@@ -15,6 +15,11 @@ use octelium_policy::{Origin, Policy};
 use super::{Maker, SessionEntry, Standing, UserEntry, credential::state_of};
 use crate::{issuers::UserKey, login};
 
+/// The kinds that issuers are compiled from, those that Users are besides, and those that only Sessions are.
+pub(super) const OF_ISSUERS: [Kind; 2] = [Kind::IdentityProvider, Kind::ClusterConfig];
+pub(super) const OF_USERS: [Kind; 4] = [Kind::User, Kind::Group, Kind::Namespace, Kind::Policy];
+const OF_SESSIONS: [Kind; 3] = [Kind::Session, Kind::Credential, Kind::Device];
+
 /// A digest of something that an entry has read, or has found missing. A collision only has more entries compiled again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Dependency(u64);
@@ -46,6 +51,11 @@ impl Dependency {
     fn of(value: impl Hash) -> Self {
         Self(BuildHasherDefault::<DefaultHasher>::new().hash_one(value))
     }
+}
+
+/// All kinds that an entry can depend on.
+pub(super) fn kinds() -> impl Iterator<Item = Kind> {
+    OF_ISSUERS.into_iter().chain(OF_USERS).chain(OF_SESSIONS)
 }
 
 pub(super) fn of_user(entry: &UserEntry) -> Vec<Dependency> {

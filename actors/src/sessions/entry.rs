@@ -182,8 +182,8 @@ pub struct SessionEntry {
     pub policies: Vec<Arc<Policy>>,
     /// What its policies and its User's read of the context.
     pub reads: Reads,
-    /// The log index of the last change of a Budget when it was compiled. Older routes may lack the Budget that came with it.
-    pub budgets_index: u64,
+    /// The log index of the last change that can have shaped it. Older routes may lack a guard or a Budget that came before it.
+    pub index: u64,
     /// Whether it was asked for since eviction last looked at it.
     pub(crate) was_hit: AtomicBool,
 }

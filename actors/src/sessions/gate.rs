@@ -241,7 +241,7 @@ pub(super) mod tests {
             session: resource(core::Session::default()),
             policies: Vec::new(),
             reads: Reads::default(),
-            budgets_index: 0,
+            index: 0,
             was_hit: false.into(),
         }
     }

@@ -8,17 +8,12 @@ use octelium_consensus::{State, state::Term};
 use super::{
     Connection, Connections, Sessions,
     cache::Entry,
-    dependency::{self, Dependency},
+    dependency::{self, Dependency, OF_ISSUERS, OF_USERS},
     payer::GroupSizes,
     precompiled::Precompiled,
     table::Table,
 };
 use crate::{issuers::Issuers, policies::PolicyCache};
-
-/// The kinds that issuers are compiled from, those that Users are besides, and those that only Sessions are.
-const OF_ISSUERS: [Kind; 2] = [Kind::IdentityProvider, Kind::ClusterConfig];
-const OF_USERS: [Kind; 4] = [Kind::User, Kind::Group, Kind::Namespace, Kind::Policy];
-const OF_SESSIONS: [Kind; 3] = [Kind::Session, Kind::Credential, Kind::Device];
 
 /// The only writer of a view.
 pub struct Publisher {
@@ -62,8 +57,7 @@ impl Publisher {
         // Misses need these until the switch.
         let mut replaced_policies = Vec::new();
 
-        let kinds = OF_ISSUERS.into_iter().chain(OF_USERS).chain(OF_SESSIONS);
-        for rows in kinds.flat_map(|kind| old.changed_rows(new, kind)) {
+        for rows in dependency::kinds().flat_map(|kind| old.changed_rows(new, kind)) {
             let stored = rows.each_ref().map(|row| row.as_ref().map(|row| row.read()));
             let [before, after] = stored.each_ref().map(|stored| stored.as_ref().map(|stored| &stored.object));
             dependency::add_changed([&old, new], [before, after], &mut changed);

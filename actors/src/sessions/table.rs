@@ -105,6 +105,12 @@ impl Table {
         Self { state, policies, group_sizes: GroupSizes::default(), cache: None, generation: 0 }
     }
 
+    /// The log index of the last change of a kind that entries are compiled from. With the state's own index, a miss would also
+    /// wait for the routes of a change that concerns no Session.
+    pub(crate) fn changed_index(&self) -> u64 {
+        dependency::kinds().map(|kind| self.state.changed_index(kind)).max().unwrap_or_default()
+    }
+
     /// The entry of a stored Session. `issuers` are those of the same state.
     pub(super) fn session(&self, issuers: &Issuers, uid: u128) -> Option<Arc<SessionEntry>> {
         let row = self.state.row(Kind::Session, &Uuid::from_u128(uid).to_string())?;
@@ -268,7 +274,7 @@ impl Table {
             policies: collected.policies,
             was_hit: AtomicBool::new(false),
             reads,
-            budgets_index: state.changed_index(Kind::Budget),
+            index: self.changed_index(),
             user,
         }))
     }

@@ -121,7 +121,7 @@ pub fn assumed(parent: &Arc<SessionEntry>, name: &str) -> Option<Arc<SessionEntr
         status: Some(status),
         ..Session::default()
     });
-    entry(parent, &object, Standing::Good, parent.budgets_index)
+    entry(parent, &object, Standing::Good, parent.index)
 }
 
 /// The entry of the task `object`, whose `actor` counts as good if it has none. `None` if the chain would be too long.
@@ -129,7 +129,7 @@ pub(super) fn entry(
     parent: &Arc<SessionEntry>,
     object: &Object,
     actor: Standing,
-    budgets_index: u64,
+    index: u64,
 ) -> Option<Arc<SessionEntry>> {
     let Object::Session(Session { spec: Some(spec), status: Some(status), .. }) = object else { return None };
     let grant = status.task.as_ref().filter(|_| parent.tasks().len() < DEPTH_MAX)?;
@@ -180,7 +180,7 @@ pub(super) fn entry(
         task: Some(Box::new(task)),
         policies: parent.policies.clone(),
         reads: parent.reads,
-        budgets_index,
+        index,
         was_hit: false.into(),
     }))
 }

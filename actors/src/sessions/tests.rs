@@ -51,7 +51,7 @@ fn describe(entry: &SessionEntry) -> String {
         last_use: _,
         connection: _,
         bearer: _,
-        budgets_index: _,
+        index: _,
         was_hit: _,
     } = entry;
     let UserEntry {

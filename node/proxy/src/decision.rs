@@ -3,12 +3,12 @@
 pub(crate) mod anonymous;
 pub(crate) mod approval;
 pub mod authorize;
-pub(crate) mod budgets;
 pub(crate) mod candidates;
 pub mod configure;
 pub mod context;
 pub(crate) mod destination;
 pub mod in_flight;
 pub(crate) mod marks;
+pub mod newer_routes;
 pub(crate) mod openapi;
 pub(crate) mod shadow;

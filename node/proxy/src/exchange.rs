@@ -158,6 +158,8 @@ pub struct Request {
     pub(crate) approvals: Option<Rc<Requirement>>,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
+    /// The log index of the routes that it reads. No Session is newer than those of a request that has yet to be admitted.
+    pub routes_index: u64,
     /// Set at a Gateway's port.
     pub routed: Option<Routed>,
     /// The connected Session that it was sent to last.
@@ -195,6 +197,10 @@ pub enum ContentAccess {
 /// What was decided and done.
 #[derive(Default)]
 pub struct Outcome {
+    /// The request as it was before its admission, for as long as that may have to be repeated. It has the credential.
+    pub(crate) head: Option<Box<Request>>,
+    /// The routes that have replaced those of its start.
+    pub(crate) newer_routes: Option<Arc<Routes>>,
     /// The decision, allowed or not.
     pub decision: Option<AccessDecision>,
     /// The approval that it has asked for or used.

@@ -28,10 +28,12 @@ use super::{
     decision::{
         anonymous,
         approval::{self, Progress},
-        authorize, budgets, configure,
+        authorize, configure,
         context::RequestContext,
         destination::Transfer,
-        in_flight, marks, openapi, shadow,
+        in_flight, marks,
+        newer_routes::{self, Next},
+        openapi, shadow,
     },
     entrance::{Entrance, Means, Rehearsal},
     exchange::{self, Exchange, Peer},
@@ -97,6 +99,7 @@ impl Connection {
                 deadline.watch(pin!(run(&self.proxy, pending.exchange(), &routes, found, now, &deadline))).await
             }
         };
+        let routes = pending.exchange().outcome.newer_routes.take().unwrap_or(routes);
         let mut response = match result {
             Ok(response) => response,
             Err(rejection) => refuse(&self.proxy, pending.exchange(), &routes, rejection),
@@ -344,11 +347,19 @@ async fn run(
         Continue(route) => route,
         Break(response) => return Ok(response),
     };
-    let caught_up = match budgets::missing_index(exchange, route, routes) {
-        Some(index) => Some(Box::pin(budgets::catch_up(proxy, routes, index)).await?),
-        None => None,
+    // Before any stage combines the caller's rights with the Service's settings.
+    let newer = match newer_routes::are_needed(exchange) {
+        true => Some(Box::pin(newer_routes::load(proxy, exchange)).await?),
+        false => None,
     };
-    let cx = RouteContext { proxy, route, routes: caught_up.as_ref().unwrap_or(routes) };
+    if let Some(routes) = &newer
+        && let Next::AdmitAgain { found } = newer_routes::adopt(exchange, route, routes)?
+    {
+        return Box::pin(run(proxy, exchange, routes, found, Now::read(), deadline)).await;
+    }
+    exchange.outcome.head = None;
+
+    let cx = RouteContext { proxy, route, routes: newer.as_ref().unwrap_or(routes) };
     if exchange.request.wants_upgrade
         && let Some(response) = protocol::upgrade_early(cx, exchange)?
     {
@@ -550,6 +561,7 @@ async fn admit<'r>(
     found: Option<&'r Arc<Route>>,
     now: Now,
 ) -> Result<ControlFlow<Response, &'r Arc<Route>>, Rejection> {
+    exchange.request.routes_index = routes.index;
     let route = match found {
         Some(route) => anonymous::enter(&mut exchange.request, route, routes),
         None => {
@@ -573,6 +585,10 @@ async fn admit<'r>(
             route
         }
     };
+    // Before the stages that edit the head, since a Session that is newer than these routes has them repeated.
+    if route.access == Access::Session && newer_routes::needs_early_copy(route) {
+        newer_routes::keep_head(exchange);
+    }
     // Before a rule or a plugin can see the host.
     egress::choose(&mut exchange.request, route);
     // Before a redirect, a rule, a plugin or an upstream can see the query.
@@ -662,7 +678,7 @@ pub(crate) struct Decided {
 #[inline(always)]
 pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Decided {
     let RouteContext { proxy, route, .. } = cx;
-    if let Some(config) = settled(&exchange.request, route) {
+    if let Some(config) = configure::settled(&exchange.request, route) {
         let (config, headers) = (Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()));
         return Decided { decision: access::ANONYMOUS, config, headers, selected: Ok(Vec::new()) };
     }
@@ -705,7 +721,7 @@ fn enforce(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads, now: Now
     compress::request(exchange);
     let selected = selected?;
     if exchange.outcome.config.is_none() {
-        return Err(no_config());
+        return Err(configure::missing());
     }
     Ok(selected)
 }
@@ -730,17 +746,12 @@ fn assume_allowed(
     if !unknown.take_met().is_empty() {
         return Ok(Vec::new());
     }
-    let config = protocol::chosen(&exchange.request).unwrap_or(chosen)?.ok_or_else(no_config)?;
+    let config = protocol::chosen(&exchange.request).unwrap_or(chosen)?.ok_or_else(configure::missing)?;
     let config = exchange.outcome.config.insert(config);
 
     let headers = header_rules::evaluate(config, &context);
     let selected = headers.and_then(|_| plugins::select(&config.plugins, route, session, &context));
     if unknown.take_met().is_empty() { selected } else { Ok(Vec::new()) }
-}
-
-#[cold]
-fn no_config() -> Rejection {
-    Rejection::new(Code::UpstreamMissing, "no configuration applies")
 }
 
 /// Gets the response to an allowed request: from one of the selected plugins, from the configuration, or from upstream.
@@ -783,10 +794,4 @@ fn check_destination(
         exchange.outcome.destination = transfer.check()?;
     }
     Ok(())
-}
-
-/// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.
-fn settled<'r>(request: &exchange::Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
-    let config = (route.access == Access::Anonymous).then(|| request.known_config(route))??;
-    (config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none()).then_some(config)
 }

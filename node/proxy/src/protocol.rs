@@ -101,6 +101,14 @@ impl Protocol {
         }
     }
 
+    /// Whether Budgets may count it.
+    pub(crate) fn is_metered(&self) -> bool {
+        match self {
+            Self::Llm(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
+        }
+    }
+
     /// The path as an MCP client wrote it, if its final slash was corrected.
     pub(crate) fn sent_path(&self) -> Option<&str> {
         match self {

@@ -23,7 +23,7 @@ use octelium_http1::Drain;
 use octelium_policy::OwnedRequest;
 use octelium_proxy::{
     BUILT_IN_TIMEOUT, Connection, Now, Proxy, console_call,
-    decision::{authorize, context::RequestContext},
+    decision::{authorize, context::RequestContext, newer_routes},
     exchange::Exchange,
     grpc,
     respond::{self, Code, Rejection},
@@ -136,7 +136,7 @@ impl<'a> Call<'a> {
 
     /// Decides the call, and finds room for it.
     pub async fn admit(&mut self) -> Result<Admitted, Refusal> {
-        let decided = self.decide();
+        let decided = self.decide_with_newer_routes().await;
         let Entrance::Api(api) = self.entrance else { return Ok(Admitted { caller: decided?, turns: Vec::new() }) };
         let caller = match decided {
             Ok(caller) => caller,
@@ -150,6 +150,23 @@ impl<'a> Call<'a> {
             Refusal { status: Status::resource_exhausted("too many calls are under way; try again"), rejection }
         })?;
         Ok(Admitted { caller, turns })
+    }
+
+    /// Repeats the decision if the caller's Session is newer than the policies of the API's Service.
+    async fn decide_with_newer_routes(&mut self) -> Result<Option<Caller>, Refusal> {
+        loop {
+            let decided = self.decide();
+            let exchange = self.guard.exchange();
+            // What explains an outage must not depend on the router.
+            if !newer_routes::are_needed(exchange) || self.need == Some(Need::OldViews) {
+                return decided;
+            }
+
+            let slow = || Status::unavailable("this node is slow to load the latest changes; try again");
+            let loaded = Box::pin(newer_routes::load(self.entrance.proxy(), exchange)).await;
+            loaded.map_err(|rejection| Refusal { status: slow(), rejection })?;
+            newer_routes::restore_head(exchange);
+        }
     }
 
     /// Decides who may call what: anybody may log in, all else is up to the policies of the API's Service. What they
@@ -175,6 +192,7 @@ impl<'a> Call<'a> {
             return Err(Refusal::new(status, Code::ControlUnavailable, "Service default.octelium-api is missing"));
         };
         exchange.request.route = Some(route.clone());
+        exchange.request.routes_index = routes.index;
         if self.need == Some(Need::NoSession) {
             exchange.outcome.decision = Some(ANONYMOUS);
             return Ok(None);
@@ -225,7 +243,7 @@ impl<'a> Call<'a> {
         let (Some(key), false) = (key, proxy.view_age.is_too_old()) else { return Err(refusal) };
         let Ok(_turn) = control.token_waits.try_acquire() else { return Err(refusal) };
         proxy.built_in.catch_up().await;
-        self.decide().inspect_err(|again| authorize::note_awaited(proxy, key, &again.rejection))
+        self.decide_with_newer_routes().await.inspect_err(|again| authorize::note_awaited(proxy, key, &again.rejection))
     }
 
     /// Ends the call with the control plane's answer. The record is written when `response` has been sent.

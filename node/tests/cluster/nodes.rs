@@ -2,6 +2,7 @@
 
 mod budgets;
 pub mod clocks;
+mod lagging;
 mod self_check;
 
 use std::{fs, sync::Arc};

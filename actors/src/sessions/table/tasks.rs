@@ -37,6 +37,6 @@ impl Table {
 
         let is_own = parent.reference.uid == parent_uid && parent.user.reference.uid == status.user_ref.as_ref()?.uid;
         let actor = grant_of(object)?.actor_ref.as_ref().map_or(Standing::Good, |it| Standing::of(state, &it.uid));
-        task::entry(&parent, object, actor, state.changed_index(Kind::Budget)).filter(|_| is_own)
+        task::entry(&parent, object, actor, self.changed_index()).filter(|_| is_own)
     }
 }

@@ -2,13 +2,16 @@
 
 use std::{cell::RefCell, sync::Arc};
 
-use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
+use octelium_actors::router::{Access, Choice, EffectiveConfig, Route, compile};
 use octelium_api::Object;
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::{BoundedMap, Budget, Context, EvalError, OpenApiField};
 
 use super::candidates;
-use crate::respond::{Code, Rejection};
+use crate::{
+    exchange::Request,
+    respond::{Code, Rejection},
+};
 
 /// Generated configurations that one worker keeps.
 const GENERATED_MAX: usize = 1024;
@@ -21,6 +24,19 @@ pub struct GeneratedConfigs(RefCell<BoundedMap<CacheKey, Arc<EffectiveConfig>, G
 
 /// The versions of a Service and of its Namespace, and what its expression made, as JSON.
 type CacheKey = (String, String);
+
+/// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.
+#[inline]
+pub(crate) fn settled<'r>(request: &Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
+    let config = (route.access == Access::Anonymous).then(|| request.known_config(route))??;
+    (config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none()).then_some(config)
+}
+
+/// The refusal of a request without a configuration.
+#[cold]
+pub(crate) fn missing() -> Rejection {
+    Rejection::new(Code::UpstreamMissing, "no configuration applies")
+}
 
 /// The configuration that applies; `None`: there is no default one.
 ///

@@ -8,7 +8,7 @@ use octelium_actors::{access, context_of, marks, router::Route, sessions::Sessio
 use octelium_api::{core::session::status::MarkSource, marks::CALL_BYTES_MAX};
 use octelium_policy::{Context, LlmField, McpField, Request as _, Value};
 
-use super::{approval, context::RequestContext, in_flight};
+use super::{approval, context::RequestContext, in_flight, newer_routes};
 use crate::{
     Now, Proxy,
     exchange::{Exchange, Request},
@@ -51,7 +51,7 @@ pub(crate) async fn catch_up(proxy: &Proxy, exchange: &mut Exchange) -> Result<(
         return Ok(());
     }
     in_flight::or_revoked(exchange, Pin::new(&mut proxy.built_in.catch_up_marks())).await??;
-    renew_caller(proxy, exchange)
+    renew_caller(proxy, exchange).await
 }
 
 /// Whether a catch-up has failed for lack of a quorum. The marks that this node knows of still hold then, because none is cleared
@@ -60,12 +60,15 @@ pub(crate) fn lacks_quorum(proxy: &Proxy, rejection: &Rejection) -> bool {
     rejection.code == Code::MarksUnavailable && proxy.views.freshness.is_quorum_lost()
 }
 
-fn renew_caller(proxy: &Proxy, exchange: &mut Exchange) -> Result<(), Rejection> {
+async fn renew_caller(proxy: &Proxy, exchange: &mut Exchange) -> Result<(), Rejection> {
     let Some(caller) = &mut exchange.caller else { return Ok(()) };
     let newest = proxy.views.sessions.get(caller.session.uid);
     let newest = newest.ok_or_else(|| Rejection::new(Code::SessionRevoked, "the Session is gone"))?;
     let earlier = std::mem::replace(&mut caller.session, newest);
     exchange.outcome.marks.get_or_insert_default().first_entry.get_or_insert(earlier);
+    if newer_routes::are_needed(exchange) {
+        Box::pin(newer_routes::check_unchanged(proxy, exchange)).await?;
+    }
     Ok(())
 }
 
@@ -78,7 +81,7 @@ pub(crate) async fn prepare(proxy: &Proxy, exchange: &mut Exchange, route: &Rout
     // Also for a mark that this node shows already, since a person may have cleared it at another.
     match catch_up(proxy, exchange).await {
         Err(rejection) if lacks_quorum(proxy, &rejection) => {
-            renew_caller(proxy, exchange)?;
+            renew_caller(proxy, exchange).await?;
             if is_dependent && ask_rules(exchange, route, marks::newer_bear_on) {
                 return Err(rejection);
             }

@@ -36,6 +36,7 @@ use super::{
     view_age::ViewAge,
 };
 use crate::{
+    decision::newer_routes,
     exchange::{Caller, Exchange, Outcome, Request},
     respond::{Code, Rejection},
     share,
@@ -405,6 +406,11 @@ pub(crate) fn accept(
     if let Some(last) = &session.root().last_use {
         sessions.key_uses.report_session(session.root_uid(), last, now_unix);
     }
+    if session.index > request.routes_index {
+        newer_routes::keep_head(exchange);
+    }
+
+    let request = &exchange.request;
     let session = &exchange.caller.insert(Caller { session, token }).session;
     if is_cookie {
         browser::check(request, session)?;

@@ -134,6 +134,7 @@ impl Exchange {
                 egress: None,
                 approvals: None,
                 route: None,
+                routes_index: u64::MAX,
                 routed: None,
                 upstream_session: None,
                 permit: None,

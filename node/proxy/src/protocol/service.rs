@@ -23,3 +23,9 @@ pub(crate) fn asks_upstream_for_rules(route: &Route) -> bool {
 pub(crate) fn names_own_url(route: &Route) -> bool {
     route.a2a.is_some()
 }
+
+/// Whether recognizing a request may rewrite its target, move its key, or tie it to the Service's settings.
+#[inline]
+pub(crate) fn edits_heads(route: &Route) -> bool {
+    route.llm.is_some() || route.mcp.is_some() || route.a2a.is_some()
+}

@@ -11,7 +11,7 @@ use octelium_llm::{Endpoint, Prompt, json, voice};
 use super::admit::set_prompt;
 use crate::{
     Now, Proxy, RouteContext,
-    decision::{in_flight, marks},
+    decision::{in_flight, marks, newer_routes},
     exchange::{Exchange, Request},
     llm::{
         Call, ModelContext, budgets,
@@ -93,12 +93,10 @@ impl Decider {
         prompt: Prompt,
         message: Option<&Bytes>,
     ) -> Result<Allowed, Rejection> {
-        in_flight::check_now(outer).await?;
-
         let mut call = Call::new(self.call.protocol, self.call.route.clone());
         call.own_account.clone_from(&self.call.own_account);
         let call = Rc::new(call);
-        let mut exchange = child(outer, &call);
+        let mut exchange = checked_child(&self.proxy, outer, &call).await?;
         let body = message.cloned().unwrap_or_else(|| model_body(&prompt));
         set_prompt(&call, &mut exchange, prompt, body);
 
@@ -134,6 +132,22 @@ impl Allowed {
 
     pub fn candidate(&self) -> &Candidate {
         &self.plan.candidates[0]
+    }
+}
+
+/// A [`child`] with the newest Session, and a Service that is at least as new.
+async fn checked_child(proxy: &Proxy, outer: &mut Exchange, call: &Rc<Call>) -> Result<Exchange, Rejection> {
+    loop {
+        // The check loads the routes after this, so they are no older.
+        let routes_index = proxy.routes().index;
+        in_flight::check_now(outer).await?;
+
+        let mut child = child(outer, call);
+        child.request.routes_index = routes_index;
+        if !newer_routes::are_needed(&child) {
+            return Ok(child);
+        }
+        Box::pin(newer_routes::load(proxy, &child)).await?;
     }
 }
 

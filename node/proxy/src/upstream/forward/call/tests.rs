@@ -135,6 +135,7 @@ fn callers_request() -> exchange::Request {
         cors: None,
         protocol: Protocol::Http,
         route: None,
+        routes_index: 0,
         routed: None,
         operation: None,
         tool: None,
