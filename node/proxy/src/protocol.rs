@@ -233,7 +233,11 @@ pub(crate) async fn read_body(
     match &exchange.request.protocol {
         Protocol::Llm(call) if let Some(service) = &route.llm => {
             let is_streamed = call.route.as_ref().is_some_and(|route| route.endpoint.is_file_or_batch());
-            Box::pin(llm::admit::read(call.clone(), proxy, exchange, service)).await?;
+            let call = call.clone();
+            if let Some(proxy) = proxy.filter(|proxy| proxy.views.clock.is_in_doubt()) {
+                Box::pin(llm::await_date(proxy, &call)).await?;
+            }
+            Box::pin(llm::admit::read(call, proxy, exchange, service)).await?;
             // Before plugins, so that a call which a stopping node refuses uses up no limit.
             if let Some(guard) = exchange.guard.as_ref().filter(|_| exchange.request.method == http::Method::POST) {
                 guard.begin_call(Kind::ModelCall)?;

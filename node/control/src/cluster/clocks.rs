@@ -22,6 +22,10 @@ use crate::{
 };
 
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
+/// Calls to models wait for the first comparison, if the time is in doubt.
+const MEASURE_IN_DOUBT_EVERY: Duration = Duration::from_millis(100);
+/// A start whose wall clock differs this much from the counted time can't tell which of them is right.
+const DOUBT_FROM_SECONDS: u64 = 60;
 const RECORD_EVERY_SECONDS: u64 = 5 * 60;
 const RECORD_RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A wall clock that moves this much against the monotonic one was set.
@@ -60,9 +64,13 @@ impl Store {
         let (median, counted) = self.counted.compare(offsets.values().copied().collect());
         let is_single = offsets.len() == 1;
         let lead = |now: Now| now.unix_nanos().saturating_sub(now.counted().unix_nanos());
-        if self.replica.known_members().len() <= 1 {
+        let members = self.replica.known_members();
+        // The only voter serves without the others, so it can't wait for their clocks.
+        let is_only_voter = members.iter().all(|member| member.is_voter == (member.id == self.replica.node_id()));
+        let ends_doubt = self.views.clock.is_in_doubt() && (is_only_voter || !is_doubtful(after));
+        if members.len() <= 1 {
             self.views.clock.set(None);
-        } else if !is_single && lead(before).abs_diff(lead(after)) < JUMP_NANOS {
+        } else if (!is_single || ends_doubt) && lead(before).abs_diff(lead(after)) < JUMP_NANOS {
             self.views.clock.set(Some(after.unix_nanos().saturating_add(median.saturating_mul(1_000_000))));
         }
         let reference = if is_single { counted } else { median };
@@ -74,11 +82,21 @@ impl Store {
     }
 }
 
+/// An outage looks the same as a wall clock that was set.
+fn is_doubtful(now: Now) -> bool {
+    now.unix().abs_diff(now.counted().unix()) >= DOUBT_FROM_SECONDS
+}
+
 impl Control {
-    /// Sets the cluster's clock before the first request. Until another member answers, it isn't ahead of the counted time.
+    /// Sets the cluster's clock before the first request. Until another member answers, it isn't ahead of the counted time, and
+    /// dates nothing if the wall clock contradicts that.
     pub async fn start_cluster_clock(&self) {
         let store = &self.inner.store;
-        store.views.clock.set(Some(store.now().confirmed().unix_nanos()));
+        let now = store.now();
+        match is_doubtful(now) {
+            true => store.views.clock.guess(now.confirmed().unix_nanos()),
+            false => store.views.clock.set(Some(now.confirmed().unix_nanos())),
+        }
         if !store.is_quorum_lost() {
             store.measure_skews().await;
         }
@@ -98,6 +116,9 @@ impl Control {
                 record_from = Instant::now() + RECORD_RETRY_AFTER;
             }
             let Skews { of_nodes, of_median } = store.measure_skews().await;
+            if store.views.clock.is_in_doubt() {
+                tick.reset_after(MEASURE_IN_DOUBT_EVERY);
+            }
             warned.retain(|_, at| at.elapsed() < WARN_EVERY);
             let all = of_nodes.into_iter().map(|(node, skew)| (Some(node), skew));
             for (whose, skew) in all.chain(of_median.map(|skew| (None, skew))) {

@@ -40,6 +40,12 @@ enum Stage {
 }
 
 pub(super) fn read(inner: &Arc<Inner>, state: &State, found: &mut Found) {
+    // What was spent in an earlier period must not be announced as the present one's.
+    if inner.store.views.clock.is_in_doubt() {
+        found.incomplete = vec![Type::BudgetWarning, Type::BudgetSpent];
+        return;
+    }
+
     let moment = Moment::now(inner);
     let stages = |budget: &RateLimit| stage_of(budget).into_iter().chain(stranded(budget, state, moment.log_time));
     let Ok(of_plugins) = rate_limits::of_plugins(&moment, &|budget| stages(budget).next().is_some()) else {

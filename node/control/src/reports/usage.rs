@@ -36,6 +36,10 @@ pub(crate) fn answer(views: &Views) -> Vec<u8> {
 pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
     let replica = &inner.store.replica;
     let mut warnings = Vec::new();
+    if let Err(doubt) = inner.store.views.clock.known_soon().await {
+        warnings.push(format!("{doubt}, so budgets may be shown for an earlier period"));
+    }
+
     let mut late = 0;
     for (id, outcome) in replica.ask_all(&Question::FlushAccounting.with(&[])).await {
         match outcome {

@@ -68,6 +68,8 @@ pub(crate) async fn run(
     (cause, caller): (&exchange::Request, Option<Caller>),
     request: &CheckModelsRequest,
 ) -> Result<CheckModelsResponse, Error> {
+    // Its calls are recorded as usage.
+    proxy.views.clock.known_soon().await.map_err(|doubt| Error::NotServed(doubt.to_string()))?;
     let routes = proxy.routes();
     let route = routes.hosts.values().find(|route| *route.uid == *request.service && route.llm.is_some());
     let route = route.ok_or_else(|| Error::NotServed("it serves no models".to_owned()))?;

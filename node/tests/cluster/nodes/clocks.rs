@@ -1,8 +1,13 @@
 //! Nodes whose wall clock is wrong, by libfaketime.
 
 use crate::{
-    fixtures::nodes::{Member, clocks::DAY, nodes, voters},
-    support::{cluster::DOMAIN, tool, until},
+    fixtures::nodes::{Member, budgets::Caller, clocks::DAY, nodes, three_with, voters},
+    ports::free,
+    support::{
+        cluster::DOMAIN,
+        llm::{ask::chat, exchange::Exchange},
+        tool, until,
+    },
 };
 
 pub fn has_faketime() -> bool {
@@ -61,4 +66,47 @@ async fn certificates_of_a_node_that_started_with_a_wrong_clock_work_once_it_is_
         let _other = Member::start(&["--join", &node.invitation("10m").await]).await;
         assert_eq!(nodes(&node.api(&node).await).await.nodes.len(), 2);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_call_is_dated_before_the_clocks_are_compared() {
+    if !has_faketime() {
+        return;
+    }
+    let places = [free(), free(), free()].map(|place| place.to_string());
+    let settings = places.each_ref().map(|place| ["--cluster-listen", place, "--view-age-max", "1h"]);
+    let mut members = three_with(settings.each_ref().map(|all| &all[..])).await;
+    let api = members[0].api(&members[0]).await;
+    voters(&api, 3).await;
+    // Its one call a day is all that it has.
+    let caller = Caller::new(&api, 1).await;
+    assert_eq!(caller.status(&members[0]).await, 200);
+    for member in &mut members {
+        member.process.take().unwrap().signal("TERM").await;
+    }
+
+    members[0].restart_with_clock_and("+10d", &settings[0]).await;
+    let alone = Exchange::open(members[0].process().http, chat("ok").call(&caller.key)).await.finish().await;
+    assert_eq!(alone.short(), (503, "CONTROL_UNAVAILABLE"));
+    assert!(alone.text().contains("no other node has confirmed the date"), "{}", alone.text());
+
+    members[1].restart_with_clock_and("+10d", &settings[1]).await;
+    assert_eq!(caller.status(&members[0]).await, 200);
+    assert_eq!(caller.status(&members[0]).await, 429);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_voter_dates_calls_without_its_learner() {
+    if !has_faketime() {
+        return;
+    }
+    let mut voter = Member::start(&[]).await;
+    let caller = Caller::new(&voter.api(&voter).await, 1).await;
+    assert_eq!(caller.status(&voter).await, 200);
+    let mut learner = Member::start(&["--join", &voter.invitation("10m").await]).await;
+    learner.process.take().unwrap().kill().await;
+    voter.process.take().unwrap().signal("TERM").await;
+
+    voter.restart_with_clock("+10d").await;
+    assert_eq!(caller.status(&voter).await, 200);
 }

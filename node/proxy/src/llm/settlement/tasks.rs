@@ -33,6 +33,8 @@ struct Tasks {
 
 /// Runs on one worker of each node, and never returns. Only the leader asks providers.
 pub(crate) async fn run(proxy: Rc<Proxy>) {
+    // The date tells how old a batch is.
+    proxy.views.clock.known().await;
     loop {
         let (running, pollers, sweeper, slots) = Default::default();
         Tasks { proxy: proxy.clone(), running, pollers, sweeper, slots }.run().await;
