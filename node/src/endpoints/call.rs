@@ -92,6 +92,8 @@ pub(super) struct Call<'a> {
     /// That of the method: `/package.Service/Method`.
     path: String,
     need: Option<Need>,
+    /// Whether it was decided by views that are older than `viewAgeMax`.
+    has_old_views: bool,
 }
 
 /// The permission to make a call.
@@ -122,7 +124,7 @@ impl<'a> Call<'a> {
         // Policies decide by the call's name alone.
         request.declared_bytes = Some(0);
         let path = request.escaped_path().to_owned();
-        Self { entrance, guard, need: needs::of(&path), path }
+        Self { entrance, guard, need: needs::of(&path), path, has_old_views: false }
     }
 
     /// Makes it count as a call of another method.
@@ -181,7 +183,12 @@ impl<'a> Call<'a> {
         // For log-ins too: the Credential may have been revoked since the last view.
         let too_old = "this node has not heard from the cluster's leader for too long; try again, or another node. `octeliumctl get nodes` tells which \
                        nodes are missing, and so does `octelium-node status` on this node's machine";
-        let view_age = if self.need == Some(Need::OldViews) { &proxy.view_age.unbounded() } else { &proxy.view_age };
+        self.has_old_views = proxy.view_age.is_too_old();
+        let takes_old_views = match self.need {
+            Some(Need::OutageOnly) => self.has_old_views,
+            need => need == Some(Need::OldViews),
+        };
+        let view_age = if takes_old_views { &proxy.view_age.unbounded() } else { &proxy.view_age };
         view_age.check().map_err(|rejection| Refusal { status: Status::unavailable(too_old), rejection })?;
         let Some(name) = grpc::parse_path(&self.path).filter(|name| !name.package.is_empty()) else {
             let status = Status::unimplemented("the path is not /package.Service/Method");

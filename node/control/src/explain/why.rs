@@ -11,6 +11,7 @@ mod changes;
 mod explanation;
 mod keys;
 mod marks;
+mod outage;
 pub(crate) mod own;
 mod recorded;
 mod remedies;
@@ -42,6 +43,7 @@ pub(crate) use self::changes::document_of;
 pub use self::{
     approval::approvers,
     case::{Case, Decided},
+    outage::OldViews,
     recorded::Recorded,
     rights::Rights,
 };
@@ -107,6 +109,10 @@ pub(crate) async fn decision(
         Scope::Teams(teams) if teams.is_empty() => Err(scope::refusal("", NOT_OWN)),
         scope => find(inner, access_log::Reader::new(actor, scope), id).await,
     };
+    if request.extensions().get::<OldViews>().is_some() {
+        return outage::explain(found.ok());
+    }
+
     let record = match found {
         Err(error) if rights.scope != Scope::All && actor.rights().may_read_own_records() => {
             let found = find(inner, access_log::Reader::own(&actor.user_uid), id).await;
@@ -115,7 +121,9 @@ pub(crate) async fn decision(
         }
         found => found?,
     };
+    let caveat = outage::catch_up(&inner.store).await?;
     let mut all = explain(inner, reader(inner)?, move |world| Ok(world.replay(&record).explain(&rights))).await?;
+    all.notes.extend(caveat);
     if !all.changes.is_empty() {
         all.notes.extend(revisions(inner, actor, &all));
     }
@@ -149,7 +157,7 @@ pub(crate) async fn request(
 ) -> Result<Explanation, Rejection> {
     let (rights, asked) = (Rights::of(actor).within(scope::of(actor, Role::Viewer)), request.get_ref().clone());
     let (caller, sample) = (asked.caller.unwrap_or_default(), asked.request.unwrap_or_default());
-    inner.store.catch_up_views().await?;
+    let caveat = outage::catch_up(&inner.store).await?;
     // Otherwise the answer would tell who exists, and what they are allowed.
     let own = request.extensions().get::<crate::Caller>().map_or("", |own| &own.user_name);
     for (name, kind) in [(&caller.user, Kind::User), (&caller.key, Kind::Credential), (&caller.session, Kind::Session)]
@@ -169,7 +177,9 @@ pub(crate) async fn request(
         world.require_within(&rights.scope, &caller, &sample)?;
         Ok(world.sample(&caller, &sample, now)?.explain(&rights))
     };
-    explain(inner, reader, explaining).await
+    let mut all = explain(inner, reader, explaining).await?;
+    all.notes.extend(caveat);
+    Ok(all)
 }
 
 /// Runs `explain` on the present state, on a thread that may block.
@@ -180,7 +190,6 @@ async fn explain(
 ) -> Result<Explanation, Rejection> {
     let stopped = || Rejection::new(Code::Unavailable, "the node stops");
     let turn = inner.explanations.clone().acquire_owned().await.map_err(|_| stopped())?;
-    inner.store.catch_up_views().await?;
     let world = World::of(Compiled::present(&inner.store, inner.store.state()), reader);
     let explaining = spawn_blocking(move || {
         let _turn = turn;

@@ -20,6 +20,7 @@ use octelium_control::{
     connect::Arrival,
     content::Asked,
     login::{Asserted, CallingToken},
+    why::OldViews,
 };
 use octelium_http::Body;
 use octelium_policy::OwnedRequest;
@@ -138,6 +139,9 @@ impl Call<'_> {
     fn extensions(&mut self) -> Extensions {
         let (exchange, mut extensions) = (&*self.guard.exchange(), Extensions::new());
         extensions.insert(client_of(exchange));
+        if self.has_old_views {
+            extensions.insert(OldViews);
+        }
         let Some(caller) = &exchange.caller else { return extensions };
         extensions.insert(CallingToken { session: caller.session.uid, id: caller.token.id });
         // With a call like the present one, the control plane tests what else its caller may do, now or after a change.

@@ -11,6 +11,8 @@ pub enum Need {
     NoSession,
     /// It is answered even if the views are too old, to those who may ask it by the last view.
     OldViews,
+    /// The same, but the control plane is told so, and answers with nothing but the outage.
+    OutageOnly,
     /// It may wait for long. A node that stops ends it, and the caller asks again.
     EndAtDrain,
     /// It opens a tunnel, and its messages go on for as long as that lasts.
@@ -35,6 +37,8 @@ pub fn of(path: &str) -> Option<Need> {
     match path {
         // It tells how the nodes are and nothing of what they serve, and people need it most without a leader.
         "/octelium.control.v1.ControlService/GetCluster" => Some(Need::OldViews),
+        // Every refusal recommends it. From old views, it only tells that the outage was the cause.
+        "/octelium.control.v1.ControlService/ExplainDecision" => Some(Need::OutageOnly),
         "/octelium.control.v1.ControlService/WaitForChange" => Some(Need::EndAtDrain),
         "/octelium.control.v1.ControlService/PreviewTools" => Some(Need::Tools),
         "/octelium.control.v1.ControlService/ExplainRequest" => Some(Need::Rehearsal),
