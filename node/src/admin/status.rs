@@ -103,6 +103,8 @@ impl Served {
     /// All of it but `key_warning`, now.
     pub async fn status(&self) -> Status {
         let waits_for = match self.sources.get() {
+            // A single node passes `/readyz` even then.
+            Some(sources) if sources.is_leaving() => "stopping".to_owned(),
             Some(sources) => sources.unready().unwrap_or_default().to_owned(),
             None => self.startup.text(),
         };

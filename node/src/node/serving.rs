@@ -33,7 +33,7 @@ use crate::{
     telemetry::{
         audit,
         export::Exporter,
-        metrics::{self, workers::WorkerGauges},
+        metrics::{self, readiness::Leaving, workers::WorkerGauges},
         recent::Recent,
         records,
     },
@@ -44,7 +44,7 @@ pub struct Serving {
     pub sources: metrics::Sources,
     pub workers: Vec<JoinHandle<std::io::Result<()>>>,
     /// Tells load balancers and other nodes that this one stops.
-    pub leaving: watch::Sender<bool>,
+    pub leaving: watch::Sender<Leaving>,
     pub shutdown: CloseOnDrop,
     pub exporter: Exporter,
     pub record_threads: Option<records::Threads>,
@@ -73,7 +73,7 @@ pub(crate) async fn start(
     // The state may have caught up since the actors started.
     views.reached(replica.state().index()).await;
     let shutdown = CloseOnDrop(Arc::default());
-    let (leaving, left) = watch::channel(false);
+    let (leaving, left) = watch::channel(Leaving::No);
     // Each port of a Gateway takes a descriptor for each worker.
     let ports_max = if config.opens_route_ports { PORTS_MAX.min(*open_max / 8 / config.workers) } else { 0 };
     let (admission, pool) = descriptors::fit(config, *open_max - ports_max * config.workers);

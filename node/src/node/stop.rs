@@ -9,7 +9,7 @@ use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase, Shutdown};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{Node, serving::Serving};
-use crate::cluster;
+use crate::{cluster, telemetry::metrics::readiness::Leaving};
 
 /// How long a restart keeps callers waiting for the sake of telemetry.
 const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
@@ -57,7 +57,9 @@ impl Node {
         };
         if has_peers || !is_restart {
             shutdown.unless_forced(Box::pin(self.replica.announce_stop())).await;
-            self.serving.leaving.send_replace(true);
+            // With a `drainDelay`, the operator has said that a load balancer has somewhere else to send callers.
+            let is_replaced = has_peers || !self.drain_delay.is_zero();
+            self.serving.leaving.send_replace(if is_replaced { Leaving::Now } else { Leaving::AfterItsWork });
             let closing = match self.pod {
                 _ if is_restart || !has_peers || !has_successor => Duration::ZERO,
                 // It has had its delay in `preStop`.
@@ -121,6 +123,9 @@ impl Node {
 
     async fn close(self, deadlines: Option<Deadlines>, told_at: Instant) -> Result<()> {
         self.monitor().stop();
+        if !self.shutdown().is_restart() {
+            self.serving.leaving.send_replace(Leaving::Now);
+        }
         let Serving { sources, workers, shutdown, exporter, record_threads, .. } = self.serving;
         sources.tunnels.stop().await;
         shutdown.0.enter(Phase::Draining);

@@ -79,7 +79,7 @@ pub(crate) fn add_alarm(control: &Control, sources: &Sources) {
 
 /// A node that stops would export its queues, but couldn't note that any more.
 fn is_sender(sources: &Sources) -> bool {
-    sources.replica.is_leader() && !*sources.leaving.borrow()
+    sources.replica.is_leader() && !sources.is_leaving()
 }
 
 fn queues(sources: &Sources) -> Vec<Arc<Queue>> {

@@ -59,7 +59,7 @@ pub struct Sources {
     /// See [`crate::operator::Operator::objects_not_ready`].
     pub objects_not_ready: Option<Arc<AtomicUsize>>,
     /// Whether the node was told to stop.
-    pub leaving: watch::Receiver<bool>,
+    pub leaving: watch::Receiver<readiness::Leaving>,
     /// Decides whether the node is ready while it hears no leader.
     pub majority: Arc<Mutex<readiness::Majority>>,
 }

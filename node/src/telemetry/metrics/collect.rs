@@ -87,7 +87,7 @@ impl Sources {
 
     fn health(&self, out: &mut Out) {
         let is_drained = self.replica.state().key(&drained_key(self.replica.node_id())).is_some();
-        let is_planned = is_drained || *self.leaving.borrow();
+        let is_planned = is_drained || self.is_leaving();
         out.gauge("octelium.maintenance", "1 if the node is drained or was told to stop", f64::from(is_planned));
         let is_lost = self.views.freshness.is_quorum_lost();
         out.gauge("octelium.quorum_lost", "1 if no majority of the voters answers", f64::from(is_lost));

@@ -22,7 +22,22 @@ pub enum Majority {
     },
 }
 
+/// How far a node is on its way to a stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leaving {
+    No,
+    /// It was told to stop, but stays ready while it waits for its work, since no other node could take its callers.
+    AfterItsWork,
+    /// Callers should go elsewhere.
+    Now,
+}
+
 impl Sources {
+    /// Whether the node was told to stop.
+    pub fn is_leaving(&self) -> bool {
+        *self.leaving.borrow() != Leaving::No
+    }
+
     /// Why callers should be sent to other nodes; `None`: this one serves.
     pub fn unready(&self) -> Option<&'static str> {
         self.out_of_service().or_else(|| self.out_of_date())
@@ -35,7 +50,7 @@ impl Sources {
     }
 
     fn out_of_service(&self) -> Option<&'static str> {
-        if *self.leaving.borrow() {
+        if *self.leaving.borrow() == Leaving::Now {
             return Some("stopping");
         }
         if self.replica.state().key(&octelium_consensus::drained_key(self.replica.node_id())).is_some() {

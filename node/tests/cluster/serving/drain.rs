@@ -58,6 +58,8 @@ async fn a_lone_node_serves_others_until_its_long_work_has_finished() {
     all.m1.release();
     assert!(result(&tool.finish().await).is_object());
     assert_eq!(gateway.call(get("web", "/")).await.status, 200);
+    let mut health = Connection::plain(gateway.nodes[0].process().metrics.unwrap()).await;
+    assert_eq!(health.call(&get("node", "/readyz")).await.status, 200, "a load balancer would take the only node out");
     file.write_all(b"1\r\nb\r\n0\r\n\r\n").await.unwrap();
     assert_eq!(download.finish().await.text(), "ab");
     assert_eq!(all.gateway.nodes[0].process.take().unwrap().ended().await.code, Some(0));
