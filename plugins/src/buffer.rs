@@ -1,5 +1,7 @@
 //! Reads bodies whole, within the node's memory for bodies.
 
+use std::pin::Pin;
+
 use bytes::{Bytes, BytesMut};
 use octelium_http::{Body, BodyError, Code, Rejection};
 
@@ -15,6 +17,20 @@ pub trait Reservation: Send {
     fn bytes_min(&self) -> usize {
         0
     }
+
+    /// After [`Self::resize`] has failed: waits for room, and tells whether the share has grown. `None` if it doesn't wait.
+    fn wait_for(&mut self, _bytes: usize) -> Option<Pin<Box<dyn Future<Output = bool> + Send + '_>>> {
+        None
+    }
+}
+
+/// Resizes a reservation, and waits for room if it is one that waits. Returns whether there is room.
+pub async fn grow(reservation: &mut dyn Reservation, bytes: usize) -> bool {
+    if reservation.resize(bytes) {
+        return true;
+    }
+    let Some(waiting) = reservation.wait_for(bytes) else { return false };
+    waiting.await
 }
 
 /// Why a body wasn't read whole.
@@ -49,6 +65,15 @@ impl From<BufferError> for Rejection {
 /// If there is no room.
 pub fn counted(bytes: Bytes, mut reservation: Box<dyn Reservation>) -> Result<Bytes, BufferError> {
     if reservation.resize(bytes.len()) { Ok(with_reservation(bytes, reservation)) } else { Err(BufferError::Full) }
+}
+
+/// The same as [`counted`], but it waits for room as [`grow`] does.
+///
+/// # Errors
+/// If there is no room.
+pub async fn counted_soon(bytes: Bytes, mut reservation: Box<dyn Reservation>) -> Result<Bytes, BufferError> {
+    let fits = grow(&mut *reservation, bytes.len()).await;
+    fits.then(|| with_reservation(bytes, reservation)).ok_or(BufferError::Full)
 }
 
 fn with_reservation(bytes: Bytes, reservation: Box<dyn Reservation>) -> Bytes {
@@ -101,7 +126,7 @@ pub async fn whole(
         if length > bytes_max {
             return Err(BufferError::TooLarge(bytes_max));
         }
-        if !reservation.resize(length) {
+        if !grow(&mut **reservation, length).await {
             return Err(BufferError::Full);
         }
     }

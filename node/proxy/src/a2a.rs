@@ -22,7 +22,7 @@ use octelium_a2a::{Fault, Method, Request, card::Gateway, response::Summary};
 use octelium_actors::router::{Access, EffectiveConfig, a2a::A2aService};
 use octelium_api::a2a::CARD_METHOD;
 use octelium_http::{Body, Detail, Response, memory::SMALL_BYTES_MAX};
-use octelium_plugins::buffer;
+use octelium_plugins::{Reservation, buffer};
 
 use self::ids::OwnedIds;
 use crate::{
@@ -92,11 +92,11 @@ fn is_message(method: Method) -> bool {
 }
 
 /// Counts a large copy against the node's memory for bodies.
-fn counted(exchange: &Exchange, copy: Bytes) -> Result<Bytes, Rejection> {
+fn counted(copy: Bytes, reserve: impl FnOnce() -> Box<dyn Reservation>) -> Result<Bytes, Rejection> {
     if copy.len() <= SMALL_BYTES_MAX {
         return Ok(copy);
     }
-    Ok(buffer::counted(copy, body::reserve(&exchange.request))?)
+    Ok(buffer::counted(copy, reserve())?)
 }
 
 /// Refuses what [`send`] would refuse, before anybody is asked to approve it.
@@ -125,7 +125,7 @@ pub(crate) async fn send(
     let mut ids = OwnedIds::of(cx, exchange, request).await?;
     let mut opened = request.open(&mut ids).map_err(|fault| call.refuse(&fault))?;
     if opened.as_ptr() != request.bytes().as_ptr() {
-        opened = counted(exchange, opened)?;
+        opened = counted(opened, || body::reserve(&exchange.request))?;
         exchange.outcome.effects.edits.remove_encoding();
     }
     exchange.request.body = Body::full(opened);

@@ -25,7 +25,7 @@ use octelium_actors::router::{
 };
 use octelium_guard::{Error, Question, Scanner, Shape, locate};
 use octelium_http::{Body, Response};
-use octelium_plugins::{BufferError, buffer};
+use octelium_plugins::{BufferError, Reservation, buffer};
 use octelium_policy::{Budget, Value};
 
 use crate::{
@@ -192,6 +192,13 @@ impl Guards {
         }
     }
 
+    fn reserve(&self, leg: Leg) -> Box<dyn Reservation> {
+        match leg {
+            Leg::Request => self.reserver.reserve(),
+            Leg::Response => self.reserver.reserve_answer(),
+        }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Guard> {
         self.all.iter().map(|one| &*one.guard)
     }
@@ -245,7 +252,7 @@ impl Guards {
         };
         self.note_change(guard, leg, changed.is_some());
         if let Some(changed) = changed {
-            *bytes = buffer::counted(changed.into(), self.reserver.reserve())?;
+            *bytes = buffer::counted_soon(changed.into(), self.reserve(leg)).await?;
         }
         Ok(())
     }
@@ -285,8 +292,8 @@ impl Guards {
     ) -> Result<Option<(Arc<Question>, Vec<String>)>, Rejection> {
         let Some(format) = guard.external.as_ref().map(|external| external.format.clone()) else { return Ok(None) };
         // For the texts, and for the request that has them again.
-        let mut reservation = self.reserver.reserve();
-        if !reservation.resize(2 * bytes.len()) {
+        let mut reservation = self.reserve(leg);
+        if !buffer::grow(&mut *reservation, 2 * bytes.len()).await {
             return Err(BufferError::Full.into());
         }
         let question = body::offload(self.owner, bytes, move |body| Question::of(body, shape, &format)).await?;
@@ -328,7 +335,7 @@ impl Guards {
         {
             return Err(unreadable("it is compressed"));
         }
-        let bytes = buffer::whole(&mut response.body, WHOLE_BYTES_MAX, || self.reserver.reserve()).await;
+        let bytes = buffer::whole(&mut response.body, WHOLE_BYTES_MAX, || self.reserve(Leg::Response)).await;
         let bytes = bytes.map_err(|error| match error {
             BufferError::TooLarge(_) => unreadable("it is too large"),
             BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),

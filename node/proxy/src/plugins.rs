@@ -190,7 +190,10 @@ async fn pass(exchange: &mut Exchange, response: &mut Response, deadline: Option
     let origin = exchange.outcome.rejection.as_ref().map_or(Origin::Upstream, |refusal| Origin::Refusal(refusal.code));
     let (guard, watched, effects) = exchange.guarded();
     let is_head = watched.request.method == http::Method::HEAD;
-    let reserve = &|| body::reserve(watched.request);
+    let reserve = &|| match watched.request.protocol.is_call_sent() {
+        true => body::reserve_answer(watched.request),
+        false => body::reserve(watched.request),
+    };
     let timer = watched.request.timeline.timer();
     let mut answer =
         Answer { response, origin, is_head, edits: &effects.edits, fixed: fixed.as_deref(), reserve, timer };

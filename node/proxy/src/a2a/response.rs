@@ -80,7 +80,7 @@ async fn read(exchange: &mut Exchange, response: &mut Response, bytes_max: usize
         return Ok(bytes);
     }
 
-    let reservation = body::reserve(&exchange.request);
+    let reservation = body::reserve_answer(&exchange.request);
     let reading = pin!(buffer::whole(&mut response.body, bytes_max, || reservation));
     in_flight::or_revoked(exchange, reading).await?.map_err(|error| {
         let code = match error {
@@ -115,7 +115,7 @@ pub(super) fn check_encoding(headers: &Headers) -> Result<(), Rejection> {
 }
 
 fn replace(exchange: &Exchange, response: &mut Response, copy: Vec<u8>) -> Result<(), Rejection> {
-    set_body(response, Body::full(counted(exchange, copy.into())?));
+    set_body(response, Body::full(counted(copy.into(), || body::reserve_answer(&exchange.request))?));
     Ok(())
 }
 

@@ -33,7 +33,7 @@ pub(super) fn seal(
         ids,
         body: std::mem::take(&mut response.body),
         events: Events::default(),
-        reservation: body::reserve(&exchange.request),
+        reservation: body::reserve_answer(&exchange.request),
     };
     set_body(response, Body::from_source(sealed));
     Ok(())

@@ -147,7 +147,7 @@ impl Client<'_> {
             }
 
             let bytes_max = if external.format.query_bytes_max().is_some() { REPLY_BYTES_MAX } else { WHOLE_BYTES_MAX };
-            let bytes = buffer::whole(&mut response.body, bytes_max, || guards.reserver.reserve()).await;
+            let bytes = buffer::whole(&mut response.body, bytes_max, || guards.reserve(self.leg)).await;
             Ok(bytes.map_err(Rejection::from)?)
         };
         timeout(external.timeout, exchange).await.unwrap_or(Err(Failure::Timeout))

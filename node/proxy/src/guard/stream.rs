@@ -108,7 +108,7 @@ pub(crate) async fn guard(
         released: Vec::new(),
         writer: Writer::new(framing, scopes.is_none()),
         out: Vec::new(),
-        reservation: guards.reserver.reserve(),
+        reservation: guards.reserve(Leg::Response),
         end: None,
     });
     flow.fill().await;

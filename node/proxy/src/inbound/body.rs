@@ -1,5 +1,6 @@
 //! Buffers the body of a request if a rule or the Service needs it whole. All other bodies are streamed.
 
+mod answer;
 mod limit;
 mod wait;
 
@@ -29,7 +30,7 @@ use octelium_plugins::{
 };
 use octelium_policy::{Reads, Value};
 
-pub(crate) use self::limit::limit;
+pub(crate) use self::{answer::reserve_answer, limit::limit};
 use super::{admission::AddressUsage, form_body, json_body};
 use crate::{
     decision::in_flight,
@@ -65,6 +66,11 @@ pub fn limit_buffers(bytes: usize) {
     BUFFERED_BYTES_MAX.store(bytes, Ordering::Relaxed);
 }
 
+/// What any body may use of that memory. The rest is kept for [answers](answer).
+fn common_bytes_max() -> usize {
+    BUFFERED_BYTES_MAX.load(Ordering::Relaxed) - answer::kept_bytes()
+}
+
 /// A share of the process's memory for bodies, given back when dropped.
 pub struct Reservation {
     owner: Owner,
@@ -95,7 +101,7 @@ impl Reservation {
 impl octelium_plugins::Reservation for Reservation {
     fn bytes_max(&self) -> usize {
         let all = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
-        if self.of_address.is_some() { all / 2 } else { share::unreserved(all) }
+        if self.of_address.is_some() { all / 2 } else { share::unreserved(common_bytes_max()) }
     }
 
     fn resize(&mut self, bytes: usize) -> bool {
@@ -113,7 +119,7 @@ impl octelium_plugins::Reservation for Reservation {
             let of_others = BUFFERED_BYTES.used().saturating_sub(usage.body_bytes.used());
             usage.body_bytes.grow(holding, self.owner, more, all.saturating_sub(of_others) / 7 * 4)
         });
-        let fits = fits_address && BUFFERED_BYTES.grow(&mut self.in_all, self.owner, more, all);
+        let fits = fits_address && BUFFERED_BYTES.grow(&mut self.in_all, self.owner, more, common_bytes_max());
         if !fits {
             self.shrink(before);
         }
@@ -475,10 +481,11 @@ pub async fn offload_work<T: Send + 'static>(
     working.await.map_err(|error| Rejection::new(Code::Overloaded, error.to_string()))
 }
 
-pub(crate) fn occupancy() -> [Occupancy; 3] {
+pub(crate) fn occupancy() -> [Occupancy; 4] {
     let bytes_max = BUFFERED_BYTES_MAX.load(Ordering::Relaxed);
     [
-        Occupancy::new("buffered_bytes", WhenFull::Refuse, BUFFERED_BYTES.used(), bytes_max),
+        Occupancy::new("buffered_bytes", WhenFull::Refuse, BUFFERED_BYTES.used(), common_bytes_max()),
+        answer::occupancy(),
         Occupancy::new("resend_bytes", WhenFull::Evict, SPARE_BYTES.used(), bytes_max / 4),
         wait::occupancy(),
     ]

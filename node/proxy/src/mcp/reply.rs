@@ -84,7 +84,7 @@ impl Reply {
             }
             body = Body::full(bytes);
         }
-        let events = is_stream.then(|| (Decoder::default(), body::reserve(&exchange.request)));
+        let events = is_stream.then(|| (Decoder::default(), body::reserve_answer(&exchange.request)));
         Ok(Self { status, headers, body, events, bytes_left: usize::MAX, _endpoint: exchange.outcome.endpoint.take() })
     }
 
@@ -126,7 +126,7 @@ impl Reply {
     async fn event(&mut self, client: &Client) -> Result<Option<Event>, Rejection> {
         let Some((decoder, reservation)) = &mut self.events else {
             let read = buffer::whole(&mut self.body, self.bytes_left.min(MESSAGE_BYTES_MAX), || {
-                body::reserve(&client.request)
+                body::reserve_answer(&client.request)
             })
             .await;
             self.body = Body::empty();

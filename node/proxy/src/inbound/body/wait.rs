@@ -17,7 +17,7 @@ use crate::{
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Waiting calls poll, so that freeing a buffer costs other requests nothing.
-const RETRY_EVERY: Duration = Duration::from_millis(25);
+pub(super) const RETRY_EVERY: Duration = Duration::from_millis(25);
 const WAITING_MAX: usize = 1024;
 /// A prompt is read once there is room for it and its translation. Otherwise prompts could fill the memory, and all wait for
 /// room for their copies.

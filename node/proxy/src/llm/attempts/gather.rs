@@ -46,7 +46,8 @@ impl Attempts {
         if !further.is_empty() && !is_refused {
             let concurrent =
                 call.meter.borrow().attempts.last().map_or(1, |attempt| concurrency(&attempt.candidate.target));
-            let (mut list, mut reservation) = ([b"[", &bytes[..]].concat(), reserver.reserve());
+            let mut list = [b"[", &bytes[..]].concat();
+            let mut reservation = reserver.reserve_answer();
             let mut answered = 1_u64;
             for round in further.chunks(concurrent) {
                 // If the caller leaves, the images that are under way cost as much as the first.
@@ -60,7 +61,7 @@ impl Attempts {
                     add(&mut sum, &reading);
                     answered += 1;
                     let length = list.len() + body.len() + 2;
-                    if length <= BYTES_MAX && reservation.resize(length) {
+                    if length <= BYTES_MAX && buffer::grow(&mut *reservation, length).await {
                         list.push(b',');
                         list.extend_from_slice(&body);
                     } else {
@@ -82,7 +83,7 @@ impl Attempts {
                 }
             }
             list.push(b']');
-            bytes = buffer::counted(list.into(), reservation).map_err(no_room)?;
+            bytes = buffer::counted_soon(list.into(), reservation).await.map_err(no_room)?;
             // These count only the first request.
             remove(&mut response.headers, &["x-amzn-bedrock-"]);
         }
@@ -91,7 +92,8 @@ impl Attempts {
             body::offload(self.exchange.request.owner(), &bytes, move |bytes| back.whole(bytes, &sum)).await?;
         let translated = translated.map_err(|failure| within_success(call, failure))?;
         drop(bytes);
-        response.body = Body::full(buffer::counted(translated.into(), reserver.reserve()).map_err(no_room)?);
+        let translated = buffer::counted_soon(translated.into(), reserver.reserve_answer()).await;
+        response.body = Body::full(translated.map_err(no_room)?);
         Ok(())
     }
 
@@ -124,12 +126,13 @@ impl Attempts {
         back: &Back,
     ) -> Result<(Bytes, Reading), Failed> {
         let mut body = std::mem::take(&mut response.body);
-        let bytes = buffer::whole(&mut body, BYTES_MAX, || self.incoming.reserver.reserve()).await.map_err(
-            |error| match error {
-                BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),
-                error => no_room(error),
-            },
-        )?;
+        let bytes =
+            buffer::whole(&mut body, BYTES_MAX, || self.incoming.reserver.reserve_answer()).await.map_err(|error| {
+                match error {
+                    BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),
+                    error => no_room(error),
+                }
+            })?;
         let (headers, back) = (response.headers.clone(), back.clone());
         let read = move |bytes: &[u8]| {
             json::check(bytes).ok().filter(|()| json::Json::new(bytes).is_object())?;

@@ -72,7 +72,9 @@ impl Receiver<'_> {
         // An interaction has its usage before its images, so the end wouldn't show it.
         let needs_all = back.is_some() || route.endpoint == Endpoint::Interactions;
         let bytes_max = if needs_all { TRANSLATED_BYTES_MAX } else { WHOLE_BYTES_MAX };
-        let mut bytes = match buffer::whole(&mut events.body, bytes_max, || reserver.reserve()).await {
+        // What can be passed on as it arrives needn't wait for room.
+        let reserve = || if needs_all { reserver.reserve_answer() } else { reserver.reserve() };
+        let mut bytes = match buffer::whole(&mut events.body, bytes_max, reserve).await {
             Ok(bytes) => bytes,
             Err(BufferError::Broken(error)) => {
                 return Err(Rejection::new(error.code_in_response(), error.to_string()).into());
@@ -86,7 +88,8 @@ impl Receiver<'_> {
             let translated =
                 Box::pin(body::offload(request.owner(), &bytes, move |bytes| back.whole(bytes, &reading))).await?;
             let translated = translated.map_err(|failure| within_success(call, failure))?;
-            bytes = buffer::counted(translated.into(), reserver.reserve()).map_err(no_room)?;
+            bytes =
+                Box::pin(buffer::counted_soon(translated.into(), reserver.reserve_answer())).await.map_err(no_room)?;
             set_type(&mut response.headers, "application/json");
         }
         response.body = Body::full(bytes);

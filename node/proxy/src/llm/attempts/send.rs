@@ -133,7 +133,7 @@ impl Attempts {
         let mut events = Events {
             body: std::mem::take(&mut response.body),
             event_bytes_max: route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize),
-            reservation: reserver.reserve(),
+            reservation: reserver.reserve_answer(),
             tail: Vec::new(),
             _endpoint: exchange.outcome.endpoint.take(),
             _load: exchange.outcome.load.take(),

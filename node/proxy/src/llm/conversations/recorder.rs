@@ -117,7 +117,7 @@ impl Recorder {
             }
             (None, None) => response.into(),
         };
-        let response = buffer::counted(response.into(), self.reserver.reserve())?;
+        let response = buffer::counted_soon(response.into(), self.reserver.reserve_answer()).await?;
         if self.is_stored {
             self.store(key, response.clone()).await?;
         }

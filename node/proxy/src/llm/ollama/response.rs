@@ -58,7 +58,7 @@ pub(crate) async fn convert_whole(
 }
 
 async fn converted(reply: Reply, request: &Request, response: &mut Response) -> Result<Bytes, Rejection> {
-    let standard = buffer::whole(&mut response.body, WHOLE_BYTES_MAX, || body::reserve(request)).await;
+    let standard = buffer::whole(&mut response.body, WHOLE_BYTES_MAX, || body::reserve_answer(request)).await;
     let standard = standard.map_err(|error| match error {
         BufferError::Broken(error) => Rejection::new(error.code_in_response(), format!("within the answer: {error}")),
         BufferError::TooLarge(_) => Rejection::new(Code::UpstreamMalformed, error.to_string()),
@@ -74,7 +74,7 @@ async fn converted(reply: Reply, request: &Request, response: &mut Response) -> 
     let written = written.map_err(|fault| Rejection::new(Code::UpstreamMalformed, fault))?;
     // That makes room for the copy.
     drop((standard, std::mem::take(&mut response.body)));
-    Ok(buffer::counted(written.into(), body::reserve(request))?)
+    Ok(buffer::counted_soon(written.into(), body::reserve_answer(request)).await?)
 }
 
 /// Converts a stream.
@@ -88,7 +88,7 @@ impl Lines {
     /// `None` unless the response is a stream for a client of Ollama.
     pub fn of(call: &Call, request: &Request, response: &Response) -> Option<Self> {
         let reply = call.ollama.as_ref().filter(|_| is_stream(response))?.borrow().clone();
-        Some(Self { stream: Stream::new(reply), started: call.started, reservation: body::reserve(request) })
+        Some(Self { stream: Stream::new(reply), started: call.started, reservation: body::reserve_answer(request) })
     }
 
     pub fn wrap(self, response: &mut Response) {

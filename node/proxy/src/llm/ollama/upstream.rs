@@ -81,20 +81,21 @@ pub(in crate::llm) async fn convert_response(
     let mut own = std::mem::take(&mut response.body);
     if reader.is_stream {
         set_type(&mut response.headers, "text/event-stream");
-        response.body = own.transform(Events { reader, reservation: reserver.reserve() });
+        response.body = own.transform(Events { reader, reservation: reserver.reserve_answer() });
         return Ok(());
     }
 
-    let whole = buffer::whole(&mut own, WHOLE_BYTES_MAX, || reserver.reserve()).await.map_err(|error| match error {
-        BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),
-        BufferError::TooLarge(_) => Rejection::new(Code::UpstreamMalformed, error.to_string()),
-        BufferError::Full => error.into(),
-    })?;
+    let whole =
+        buffer::whole(&mut own, WHOLE_BYTES_MAX, || reserver.reserve_answer()).await.map_err(|error| match error {
+            BufferError::Broken(error) => Rejection::new(error.code_in_response(), error.to_string()),
+            BufferError::TooLarge(_) => Rejection::new(Code::UpstreamMalformed, error.to_string()),
+            BufferError::Full => error.into(),
+        })?;
     let standard = body::offload(request.owner(), &whole, move |whole| reader.whole(whole)).await?;
     drop((whole, own));
 
     set_type(&mut response.headers, "application/json");
-    response.body = Body::full(buffer::counted(standard.into(), reserver.reserve())?);
+    response.body = Body::full(buffer::counted_soon(standard.into(), reserver.reserve_answer()).await?);
     Ok(())
 }
 

@@ -128,7 +128,7 @@ impl Sealing {
             true => body.transform(Success {
                 scanner: Scanner::with_layout(self.layout, is_sse),
                 sealing: self,
-                reservation: reserver.reserve(),
+                reservation: reserver.reserve_answer(),
             }),
             false => body.transform(Failure { sealing: self, held: Vec::new() }),
         };

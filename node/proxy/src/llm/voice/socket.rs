@@ -213,7 +213,10 @@ impl Socket {
             self.reservation = None;
             return Ok(());
         }
-        let reservation = self.reservation.get_or_insert_with(|| self.reserver.reserve());
+        let reservation = self.reservation.get_or_insert_with(|| match self.side {
+            Side::Caller => self.reserver.reserve(),
+            Side::Provider => self.reserver.reserve_answer(),
+        });
         if reservation.resize(COPIES * message_bytes) { Ok(()) } else { Err(Error::Full) }
     }
 

@@ -121,7 +121,7 @@ fn shown_headers(headers: &Headers, document: &Document) -> Option<String> {
 }
 
 async fn read(client: &Client, response: &mut Response) -> Result<Bytes, Rejection> {
-    let reserve = || body::reserve(&client.request);
+    let reserve = || body::reserve_answer(&client.request);
     let bytes = buffer::whole(&mut response.body, BODY_BYTES_MAX, reserve).await?;
     let Some(coding) = Coding::of_body(&response.headers)?.filter(|_| !bytes.is_empty()) else { return Ok(bytes) };
     let _turn = share::turn(client.request.owner()).await;
