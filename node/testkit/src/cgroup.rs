@@ -21,9 +21,12 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(5);
 
 /// What the two versions name differently.
 struct Version {
+    /// Below `/sys/fs/cgroup`.
     mount: &'static str,
     /// What precedes the group's path in `/proc/self/cgroup`.
     marker: &'static str,
+    /// Lists the controllers that a group's children have. Without one, they have all.
+    controllers_file: Option<&'static str>,
     limit_file: &'static str,
     swap_file: &'static str,
     events_file: &'static str,
@@ -33,16 +36,18 @@ struct Version {
 
 const VERSIONS: &[Version] = &[
     Version {
-        mount: "/sys/fs/cgroup/memory",
+        mount: "memory",
         marker: ":memory:/",
+        controllers_file: None,
         limit_file: "memory.limit_in_bytes",
         swap_file: "memory.swappiness",
         events_file: "memory.oom_control",
         used: &["rss", "shmem"],
     },
     Version {
-        mount: "/sys/fs/cgroup",
+        mount: "",
         marker: "0::/",
+        controllers_file: Some("cgroup.subtree_control"),
         limit_file: "memory.max",
         swap_file: "memory.swap.max",
         events_file: "memory.events",
@@ -50,7 +55,14 @@ const VERSIONS: &[Version] = &[
     },
 ];
 
-/// A new child of the test's own control group. It is removed when it is dropped, so drop its nodes first.
+impl Version {
+    fn limits_children(&self, group: &Path) -> bool {
+        let Some(file) = self.controllers_file else { return true };
+        fs::read_to_string(group.join(file)).is_ok_and(|names| names.split_whitespace().any(|name| name == "memory"))
+    }
+}
+
+/// A new control group. It is removed when it is dropped, so drop its nodes first. No other group is changed.
 pub struct Cgroup {
     path: PathBuf,
     version: &'static Version,
@@ -60,18 +72,24 @@ pub struct Cgroup {
 impl Cgroup {
     /// Skips the test if none can be made.
     pub fn new(limit_bytes: usize) -> Option<Self> {
-        let reason = "it needs root, in a control group whose children can have a limit of memory";
-        Self::create(limit_bytes).inspect_err(|error| skip(&format!("{reason}: {error}"))).ok()
+        let groups = fs::read_to_string("/proc/self/cgroup");
+        let created = groups.and_then(|groups| Self::create(Path::new("/sys/fs/cgroup"), &groups, limit_bytes));
+        let reason = "it needs root, in or below a control group whose children can have a limit of memory";
+        created.inspect_err(|error| skip(&format!("{reason}: {error}"))).ok()
     }
 
-    fn create(limit_bytes: usize) -> io::Result<Self> {
+    /// Makes one below the nearest group that can limit it. `groups` is the text of `/proc/self/cgroup`.
+    pub fn create(root: &Path, groups: &str, limit_bytes: usize) -> io::Result<Self> {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
 
-        let groups = fs::read_to_string("/proc/self/cgroup")?;
         let find = |version: &'static Version| Some((version, groups.split_once(version.marker)?.1.lines().next()?));
         let (version, own) = VERSIONS.iter().find_map(find).ok_or(io::ErrorKind::NotFound)?;
+        let own = root.join(version.mount).join(own);
+        // In version 2, only the root can both have processes and limit its children. So this is usually a group above our own.
+        let parent = own.ancestors().find(|group| version.limits_children(group)).ok_or(io::ErrorKind::NotFound)?;
+
         let name = format!("octelium-test-{}-{}", process::id(), COUNT.fetch_add(1, Relaxed));
-        let path = Path::new(version.mount).join(own).join(name);
+        let path = parent.join(name);
         fs::create_dir(&path)?;
 
         let group = Self { path: path.clone(), version, peak_bytes: Arc::default() };
@@ -87,6 +105,11 @@ impl Cgroup {
             }
         });
         Ok(group)
+    }
+
+    /// Its directory.
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Runs the node inside it, for [`crate::process::Process::start_by`].

@@ -3,9 +3,8 @@
 mod control;
 
 use std::{
-    fs, io,
+    fs,
     net::SocketAddr,
-    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -16,7 +15,6 @@ use std::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    process::Command,
     task::JoinSet,
 };
 
@@ -26,9 +24,8 @@ use crate::{
         memory::{Stage, chat},
     },
     support::{
+        cgroup::Cgroup,
         http::{get, post},
-        process::command,
-        skip::skip,
         until,
     },
 };
@@ -37,70 +34,6 @@ const LIMIT_BYTES: usize = 512 << 20;
 /// The bound in `docs/src/overload.md`.
 const PEAK_BYTES_MAX: usize = LIMIT_BYTES + LIMIT_BYTES / 10;
 const LOAD_FOR: Duration = Duration::from_secs(20);
-
-/// A control group in which a new one can have a limit of memory.
-#[derive(Debug, PartialEq)]
-enum Parent {
-    Version1(PathBuf),
-    Version2(PathBuf),
-}
-
-impl Parent {
-    /// `groups` is the text of `/proc/self/cgroup`.
-    fn find(mount: &Path, groups: &str) -> Option<Self> {
-        let own = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1));
-        if let Some(path) = own(":memory:/") {
-            return Some(Self::Version1(mount.join("memory").join(path)));
-        }
-
-        // In version 2, only the root can both have processes and limit its children. So this is usually a group above our own.
-        let limits_children = |group: &&Path| {
-            let controllers = fs::read_to_string(group.join("cgroup.subtree_control")).unwrap_or_default();
-            controllers.split_whitespace().any(|name| name == "memory")
-        };
-        mount.join(own("0::/")?).ancestors().find(limits_children).map(|group| Self::Version2(group.to_owned()))
-    }
-}
-
-/// A new control group, which is removed when it is dropped. No other group is changed.
-struct Group(PathBuf);
-
-impl Group {
-    fn new() -> io::Result<Self> {
-        let groups = fs::read_to_string("/proc/self/cgroup")?;
-        let (parent, limit, swap) = match Parent::find(Path::new("/sys/fs/cgroup"), &groups) {
-            Some(Parent::Version1(parent)) => (parent, "memory.limit_in_bytes", "memory.swappiness"),
-            Some(Parent::Version2(parent)) => (parent, "memory.max", "memory.swap.max"),
-            None => return Err(io::Error::other("no group above it has `memory` in cgroup.subtree_control")),
-        };
-        let path = parent.join(format!("octelium-test-{}", std::process::id()));
-        fs::create_dir(&path)?;
-
-        let group = Self(path);
-        fs::write(group.0.join(limit), LIMIT_BYTES.to_string()).expect("the test's own group takes a limit");
-        // A kernel without swap lacks this file.
-        fs::write(group.0.join(swap), "0").ok();
-        Ok(group)
-    }
-
-    /// Runs the node inside it.
-    fn command(&self) -> Command {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.0.join("cgroup.procs"));
-        shell.arg(command(&[]).as_std().get_program()).env_clear().env("NO_COLOR", "1").kill_on_drop(true);
-        shell
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        // A node that was killed takes a moment to leave it.
-        let start = Instant::now();
-        while fs::remove_dir(&self.0).is_err() && start.elapsed() < crate::support::PATIENCE {
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-}
 
 /// Sends a request until it is admitted, and then reads nothing more.
 async fn insist(node: SocketAddr, request: Arc<[u8]>, refused: Arc<AtomicUsize>) {
@@ -126,27 +59,33 @@ async fn insist(node: SocketAddr, request: Arc<[u8]>, refused: Arc<AtomicUsize>)
 }
 
 #[test]
-fn the_parent_is_the_nearest_group_that_limits_its_children() {
-    let mount = tempfile::tempdir().unwrap();
-    let path = |group: &str| mount.path().join(group);
-    let find = |groups: &str| Parent::find(mount.path(), groups);
-    assert_eq!(find("0::/"), None);
+fn a_group_is_made_below_the_nearest_one_that_limits_its_children() {
+    let root = tempfile::tempdir().unwrap();
+    let create = |groups: &str| Cgroup::create(root.path(), groups, 4096);
+    assert!(create("0::/\n").is_err());
 
-    for (group, controllers) in [("", "memory pids\n"), ("slice", "cpu memory\n"), ("slice/job", "")] {
-        fs::create_dir_all(path(group)).unwrap();
-        fs::write(path(group).join("cgroup.subtree_control"), controllers).unwrap();
+    for (group, controllers) in
+        [("", "memory pids\n"), ("slice", "cpu memory\n"), ("slice/job", ""), ("memory/job", "")]
+    {
+        fs::create_dir_all(root.path().join(group)).unwrap();
+        fs::write(root.path().join(group).join("cgroup.subtree_control"), controllers).unwrap();
     }
-    assert_eq!(find("0::/"), Some(Parent::Version2(path(""))));
-    assert_eq!(find("0::/slice/job"), Some(Parent::Version2(path("slice"))));
-    assert_eq!(find("4:memory:/job\n0::/"), Some(Parent::Version1(path("memory/job"))));
+    for (groups, parent, limit_file) in [
+        ("0::/\n", "", "memory.max"),
+        ("0::/slice/job\n", "slice", "memory.max"),
+        ("4:memory:/job\n0::/\n", "memory/job", "memory.limit_in_bytes"),
+    ] {
+        let group = create(groups).unwrap();
+        assert_eq!(group.path().parent().unwrap(), root.path().join(parent));
+        assert_eq!(fs::read_to_string(group.path().join(limit_file)).unwrap(), "4096");
+        // Unlike a real group, it can't be removed while it has files.
+        fs::read_dir(group.path()).unwrap().for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_load_at_once_is_shed_within_512_mib() {
-    let group = match Group::new() {
-        Ok(group) => group,
-        Err(error) => return skip(&format!("it needs root and a control group for memory: {error}")),
-    };
+    let Some(group) = Cgroup::new(LIMIT_BYTES) else { return };
     let stage = Stage::start(group.command(), &["--workers", "4"], true).await;
     assert_eq!(stage.gauge("limit_bytes").await, LIMIT_BYTES);
     stage.fill_cache(40).await;
