@@ -126,6 +126,8 @@ pub(crate) async fn start(
     let exporter = Exporter::start(config, sources.clone(), sealing.clone(), tasks.monitor.clone());
     let exporter = Box::pin(exporter).await.context("starting the exporter of telemetry")?;
     control.set_telemetry_index(exporter.index.clone());
+    let local_limits = sources.pool_owners.local_limits.clone();
+    control.add_capacity(move || vec![metrics::pools::capacity_of(&local_limits)]);
     audit::add_alarm(control, &sources);
     tasks.restarting("audit", (control.clone(), sources.clone()), |(control, sources)| audit::send(control, sources));
     let parts = worker_parts(config, claimed, plane, &sources, ring.clone(), pool, shutdown.0.clone());

@@ -9,6 +9,7 @@ use std::{
 };
 
 use octelium_actors::rate_limiter::local::LocalLimits;
+use octelium_api::{capacity, control::Capacity};
 use octelium_control::{Control, access_log::Ring};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_proxy::{
@@ -31,6 +32,15 @@ pub struct Owners {
     pub content: Arc<content::Store>,
     pub recent_records: Option<Arc<Ring>>,
     pub access_log_bytes: Arc<AtomicUsize>,
+}
+
+/// The row of the limits that aren't `STRICT` in the table of capacity.
+pub(crate) fn capacity_of(limits: &LocalLimits) -> Capacity {
+    let Occupancy { used, limit, .. } = limits.occupancy();
+    // The last quarter is kept for callers who have few, so refusals begin before it.
+    let unreserved = limit / 4 * 3;
+    let remedy = "Give the node more memory, or key the limits by fewer values.";
+    capacity::count("Counters of other limits", used as u64, unreserved as u64, remedy)
 }
 
 impl Sources {
