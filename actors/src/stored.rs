@@ -25,6 +25,7 @@ pub use self::{
     pending::{Claim, Part, Pending},
     provenance::Provenance,
 };
+use crate::router::{Route, share};
 
 /// The most bytes of [`Record`]s, and again of [`Pending`] ones: for one owner, and for a team's Users.
 const OWN_BYTES_MAX: usize = 2 << 20;
@@ -99,6 +100,22 @@ pub struct Origin {
     /// Whether the API is Anthropic's. Otherwise the record's kind tells it.
     #[prost(bool, tag = "4")]
     pub is_anthropic: bool,
+    /// Tells the Service's Namespace from later ones of its name. It is 0 if a node below level 26 has written the record.
+    #[prost(fixed64, tag = "5")]
+    pub namespace: u64,
+}
+
+impl Origin {
+    /// The value of [`Self::namespace`] at a Service.
+    pub fn namespace_of(route: &Route) -> u64 {
+        share::key(&route.namespace.uid)
+    }
+
+    /// Whether this is its Service. One that was created anew counts, unless it belongs to another team.
+    pub fn is_at(&self, route: &Route) -> bool {
+        let is_of_other_team = route.team().is_some() && ![0, Self::namespace_of(route)].contains(&self.namespace);
+        self.service == route.reference.name && !is_of_other_team
+    }
 }
 
 /// A file, batch, cache or container.
@@ -333,10 +350,10 @@ impl Records {
     }
 
     /// The owner's records at a Service, the newest first.
-    pub async fn list(&self, kind: RecordKind, owner: &str, service: &str, unix: i64) -> Result<Vec<Record>, Error> {
+    pub async fn list(&self, kind: RecordKind, owner: &str, route: &Route, unix: i64) -> Result<Vec<Record>, Error> {
         let (state, prefix) = (self.readable().await?, kind.key(owner, ""));
         let mut all: Vec<Record> = state.key_names(&prefix).filter_map(|name| self.open(&state, name)).collect();
-        all.retain(|record| record.origin.service == service && !record.is_presumed);
+        all.retain(|record| record.origin.is_at(route) && !record.is_presumed);
         all.retain(|record| record.is_output() || !record.is_expired(unix));
         all.sort_by_key(|record| Reverse(record.created_unix_nanos));
         Ok(all)

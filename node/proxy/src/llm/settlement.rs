@@ -54,6 +54,7 @@ pub(super) fn origin(exchange: &Exchange, route: &Route, target: &Target) -> Ori
         service: route.reference.name.clone(),
         config: target.config.name.to_string(),
         is_anthropic: target.api.protocol == Protocol::Anthropic,
+        namespace: Origin::namespace_of(route),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
             exchange::Exchange,
             model,
         },
-        manifest::{resource, secret},
+        manifest::{inline as inline_policies, resource, rule, secret},
         provider::Vendor,
         tool, until,
         upstream::{Reply, answer},
@@ -323,6 +323,41 @@ async fn batches_of_a_locked_user_or_team_are_cancelled() {
         gateway.api.control().set_lock(SetLockRequest { kind: kind.to_owned(), r#ref, is_locked: true }).await.unwrap();
         pending_until(&gateway.api, |all| all.len() == left).await;
     }
+}
+
+#[tokio::test]
+async fn a_new_team_gets_no_request_about_its_namesakes_batch_and_lends_it_no_secret() {
+    let gateway = Gateway::start().await;
+    let found = async |account: &Account, key: &str| {
+        let provider = json!({ "name": "own", "type": "ANTHROPIC", "url": account.url(), "fromSecret": "key.lab" });
+        let llm =
+            json!({ "providers": [provider], "models": [model("claude-*", &["own"])], "passThrough": ["BATCHES"] });
+        let authorization = inline_policies(&[rule("ALLOW", "true")]);
+        let spec = json!({ "mode": "LLM", "isPublic": true, "authorization": authorization, "config": { "llm": llm } });
+        let team = json!({ "team": { "upstreams": [account.url().trim_start_matches("http://")] } });
+        gateway
+            .apply(&[resource("Namespace", "lab", team), secret("key.lab", key), resource("Service", "ai.lab", spec)])
+            .await;
+    };
+    let old = Account::start().await;
+    old.hold();
+    found(&old, &Vendor::Anthropic.key()).await;
+    let batch = json!({ "requests": [{ "custom_id": "one", "params": claude("claude-ok").body() }] });
+    let created =
+        gateway.call(post_json("ai.lab", "/v1/messages/batches", batch.to_string()).token(&gateway.ann)).await;
+    assert_eq!(created.status, 200, "{}", created.text());
+
+    gateway.api.core().delete_service(deletion("ai.lab")).await.unwrap();
+    gateway.api.core().delete_secret(deletion("key.lab")).await.unwrap();
+    gateway.api.core().delete_namespace(deletion("lab")).await.unwrap();
+    let new = Account::start().await;
+    found(&new, "key-of-the-new-team").await;
+
+    pending_until(&gateway.api, |all| all.iter().any(|batch| batch.problem.contains("is gone"))).await;
+    let listed = gateway.call(get("ai.lab", "/v1/messages/batches").token(&gateway.ann)).await;
+    assert_eq!(listed.json()["data"], json!([]));
+    assert_eq!(new.seen().len(), 0);
+    assert!(old.seen().iter().all(|seen| seen.header("x-api-key") == Some(&Vendor::Anthropic.key())));
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ async fn results_stay_listed_while_their_provider_fails() {
     cluster.api.apply(&[service, workload("ann"), workload("leaver")]).await;
 
     let owner = cluster.api.core().get_user(by_name("ann")).await.unwrap().into_inner().metadata.unwrap().uid;
-    let origin = Origin { owner, service: "ai.default".into(), config: "openai".into(), is_anthropic: false };
+    let origin = Origin { owner, service: "ai.default".into(), config: "openai".into(), ..Origin::default() };
     let name_of = |id: &str| RecordKind::File.key(&origin.owner, id);
     let ids = ["401", "403", "404", "500", "503"];
     for id in ids {

@@ -80,8 +80,7 @@ impl Files {
 
     /// All that pass the filters, in the order in which they follow the cursor.
     async fn after_cursor(&self, kind: RecordKind) -> Result<Vec<Object>, Rejection> {
-        let mut records =
-            self.proxy.records.list(kind, self.user(), &self.route.reference.name, Now::read().unix).await?;
+        let mut records = self.proxy.records.list(kind, self.user(), &self.route, Now::read().unix).await?;
         records.retain(|record| self.reaches(record));
         if self.parameter("before_id").is_some() || self.parameter("order").as_deref() == Some("asc") {
             records.reverse();

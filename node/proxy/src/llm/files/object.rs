@@ -94,9 +94,8 @@ impl Files {
     pub(super) async fn find(&self, kind: RecordKind, id: &str) -> Result<Object, Rejection> {
         let opened = self.open(id).ok_or_else(|| not_found(id))?;
         let record = self.proxy.records.get(kind, self.user(), &opened.raw).await?;
-        let record = record.filter(|Record { origin, .. }| {
-            stored::home(&origin.config) == opened.home && origin.service == self.route.reference.name
-        });
+        let record = record
+            .filter(|Record { origin, .. }| stored::home(&origin.config) == opened.home && origin.is_at(&self.route));
         // What a model's tools have made has no record.
         let may_lack_record = match kind {
             RecordKind::File => self.is_anthropic() && self.exchange.request.method == Method::GET,

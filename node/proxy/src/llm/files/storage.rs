@@ -128,7 +128,7 @@ async fn find_cache(proxy: &Proxy, exchange: &Exchange, route: &Route, id: &str)
     let opened = owner.and_then(|owner| owner.open(&gemini::decode(id)?)).ok_or_else(|| not_found(id))?;
     let user = exchange.session().map_or("", |session| &session.user.reference.uid);
     let lineage = provenance::lineage(proxy, exchange.session());
-    let is_own = |it: &Record| it.origin.service == route.reference.name && it.provenance.lineage.starts_with(&lineage);
+    let is_own = |it: &Record| it.origin.is_at(route) && it.provenance.lineage.starts_with(&lineage);
     proxy.records.get(RecordKind::Cache, user, &opened.raw).await?.filter(is_own).ok_or_else(|| not_found(id))
 }
 

@@ -135,7 +135,7 @@ pub(super) struct Provider {
 
 impl Provider {
     pub fn of(routes: &Routes, origin: &Origin) -> Option<Self> {
-        let route = routes.hosts.values().find(|route| route.reference.name == origin.service)?;
+        let route = routes.service(&origin.service).filter(|route| origin.is_at(route))?;
         let mut targets = route.models().flat_map(|models| &models.routes).flat_map(|model| &model.targets);
         let target = targets.find(|target| *target.config.name == *origin.config)?.clone();
         Some(Self {
@@ -202,12 +202,21 @@ impl Provider {
             request.headers.append("anthropic-beta", &HeaderValue::from_static("files-api-2025-04-14"));
         }
         let (cause, routes) = (Box::new(self.cause(proxy, &request)), proxy.routes());
+        // Secrets are found by name, so settings that were kept of a deleted team would get those of a new one.
+        if self.has_lost_name(&proxy.records.replica.state()) {
+            return Err(Error::Gone);
+        }
         let config = api.config.as_ref().unwrap_or(&self.target.config);
         let call = proxy.forwarder.call((&cause.request, cause.caller.as_ref()), &self.route, config, &routes, request);
         let response = timeout(TIMEOUT, Box::pin(call)).await.map_err(|_| Error::Unreadable)?;
         let response = response.map_err(|rejection| Error::Unsent(rejection.cause.to_string()))?;
         self.asked_pause.set(asked_pause(&response).unwrap_or_default().min(ASKED_PAUSE_MAX));
         if response.status.is_success() { Ok(response.body) } else { Err(Error::Status(response.status)) }
+    }
+
+    /// Whether another team has the name of its Service's Namespace now.
+    fn has_lost_name(&self, state: &State) -> bool {
+        state.team(&self.route.namespace.name).is_some_and(|team| team.uid != self.route.namespace.uid)
     }
 
     /// Like [`Self::open`], for a small response.
