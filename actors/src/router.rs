@@ -63,6 +63,9 @@ pub use upstream_auth::{KeySource, OAuth2Client, SecretName, SigningKey, TokenCl
 
 use crate::{StateFeed, policies::PolicyCache, view::View};
 
+/// Name → Service. A clone stays `ptr_eq` until one of them changes.
+pub type CheckedRoutes = imbl::OrdMap<String, Arc<Route>>;
+
 /// The published view.
 #[derive(Clone)]
 pub struct Routes {
@@ -78,6 +81,10 @@ pub struct Routes {
     pub ports: Ports,
     /// The matches of routes.
     pub matches: matching::Index,
+    /// The Services that are served and may have health checks.
+    pub checked: CheckedRoutes,
+    /// The names of the Services that have [other Services as tools](Route::services_as_tools).
+    pub with_services_as_tools: imbl::OrdSet<String>,
     /// The resources of kind Budget.
     pub budgets: models::budget::Index,
     /// Secrets by name, sealed.
@@ -112,6 +119,8 @@ impl Routes {
             routed: Hosts::default(),
             ports: Ports::default(),
             matches: matching::Index::default(),
+            checked: CheckedRoutes::new(),
+            with_services_as_tools: imbl::OrdSet::new(),
             budgets: models::budget::Index::default(),
             secrets: imbl::HashMap::new(),
             teams: imbl::HashSet::new(),

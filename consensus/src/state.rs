@@ -34,7 +34,7 @@ pub use digest::Sample;
 pub use import::Import;
 pub use resources::Order;
 pub use row::{Row, is_compressed};
-pub use terms::Term;
+pub use terms::{SERVICE_NAME_SIGNS, Term};
 
 use crate::command::Outcome;
 use arena::Arena;

@@ -141,6 +141,12 @@ impl Route {
         self.confinement.as_ref().map(|confinement| confinement.team().name)
     }
 
+    /// The names of the Services whose operations are this one's tools.
+    pub fn services_as_tools(&self) -> impl Iterator<Item = &str> {
+        let servers = self.configs().filter_map(|config| config.servers.as_ref()).flat_map(|servers| &servers.all);
+        servers.filter_map(|server| server.service.as_deref())
+    }
+
     /// Refuses all requests to a Service that is disabled or broken.
     ///
     /// # Errors

@@ -12,7 +12,12 @@ use octelium_consensus::{
     state::{TOKEN_KEY_PREFIX, keyspace},
 };
 
-use super::{Routes, compile, listeners, models::ClusterTargets, route::Route, token_exchange, user_token};
+use super::{
+    Routes, compile, listeners,
+    models::{ClusterTargets, budget},
+    route::Route,
+    token_exchange, user_token,
+};
 use crate::{login, policies::PolicyCache};
 
 /// Those of [`Routes::keys`].
@@ -80,7 +85,7 @@ impl Table {
             .extend(state.keys_with(user_token::PREFIX).map(|(name, sealed)| (Arc::<str>::from(name), sealed.clone())));
         let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
         table.view.teams = teams.map(|team| team.name.to_owned()).collect();
-        table.view.budgets.follow(&State::default(), state);
+        table.view.budgets = budget::Index::of(state);
         table.set_team_hostnames(state);
         table.set_keys(state);
         table.view.offers_login = login::is_offered(state);
@@ -244,6 +249,11 @@ impl Table {
             self.view.hosts.remove(&host);
         }
         self.view.routed.remove(&route.reference.name);
+        // Removing what is absent would copy a path, and so count as a change.
+        if self.view.checked.contains_key(&route.reference.name) {
+            self.view.checked.remove(&route.reference.name);
+        }
+        self.view.with_services_as_tools.remove(&route.reference.name);
         self.view.ports.remove(&route);
         self.view.matches.remove(&route);
         if route.reference.name == API_SERVICE {
@@ -297,6 +307,14 @@ impl Table {
         }
         for host in &hosts {
             self.view.hosts.insert(host.clone(), route.clone());
+        }
+        // A broken Service may name what its team must not reach.
+        let is_reached = !hosts.is_empty() || self.view.routed.get(&route.reference.name).is_some();
+        if is_reached && route.balancing().may_be_checked() && route.check_served().is_ok() {
+            self.view.checked.insert(route.reference.name.clone(), route.clone());
+        }
+        if route.services_as_tools().next().is_some() {
+            self.view.with_services_as_tools.insert(route.reference.name.clone());
         }
         if let Object::Service(Service { spec: Some(spec), .. }) = &stored.object {
             let spec = long_form::expanded(spec);

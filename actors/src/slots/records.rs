@@ -14,7 +14,7 @@ use octelium_consensus::{
         head,
     },
     spawn::spawn_blocking,
-    state::keyspace::SLOT_PARTS,
+    state::{Term, keyspace::SLOT_PARTS},
     tick,
 };
 use prost::Message;
@@ -154,7 +154,8 @@ impl Usage {
     fn has_limits(&mut self, state: &State) -> bool {
         let index = state.changed_index(Kind::Service);
         if self.index.replace(index) != Some(index) {
-            self.has_limits = state.list(Kind::Service).any(|stored| limits::smallest(&stored.object).is_some());
+            let mut services = state.with_term(Kind::Service, Term::Models);
+            self.has_limits = services.any(|stored| limits::smallest(&stored.object).is_some());
         }
         self.has_limits
     }

@@ -34,7 +34,13 @@ FILL: dict[str, Callable[[Site], Awaitable[None]]] = {
     "tasks": months.tasks,
 }
 CHECKS = {"memory": checks.memory, "bill": checks.bill, "review": checks.review, "status": checks.status}
-STANDALONE = {"distance": standalone.distance, "leader": standalone.leader, "idle": standalone.idle, "bulk": standalone.bulk}
+STANDALONE = {
+    "distance": standalone.distance,
+    "leader": standalone.leader,
+    "idle": standalone.idle,
+    "bulk": standalone.bulk,
+    "services": standalone.services,
+}
 GROUPS = {"fill": [*FILL], "checks": [*CHECKS], "speed": [*speed.PARTS], "standalone": [*STANDALONE]}
 
 
@@ -62,7 +68,7 @@ def parse() -> argparse.Namespace:
         ("--rounds", 7, "the most rounds of a comparison"),
         ("--idle-keys", 20_000, "the keys of `idle`"),
         ("--keys-per-user", 100, "how many of those a User has"),
-        ("--bulk", 10_000, "the Services, and the people, of `bulk`"),
+        ("--bulk", 10_000, "the Services of `bulk` and `services`, and the people of `bulk`"),
         ("--leader-people", 1000, "the people of `leader`"),
         ("--part-seconds", 900, "stop a part after this time, and go on with the next"),
         ("--cpu-seconds", math.inf, "stop the run after this CPU time"),

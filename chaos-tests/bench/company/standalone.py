@@ -24,6 +24,9 @@ CALLS_PER_SECOND = 100
 KEYS_PER_APPLY = 2000
 # Lets the allocator return what has been freed.
 QUIET_SECONDS = 12
+ADDED_SERVICES = 10
+# What follows a change in the background has run by then.
+FOLLOW_SECONDS = 1.2
 
 
 @asynccontextmanager
@@ -197,3 +200,29 @@ async def bulk(run: Run) -> None:
             peak = site.cluster.nodes[0].process.peak_mib
             figures = f"a peak of {peak:,.0f} MiB, of which {stays:,.0f} stay: × {peak / stays:.2f} (goal: 2)"
             run.result(f"{count:,} {kind} ({len(resources):,} resources) in {samples.times[0] / 1000:.1f} s: {figures}")
+
+
+async def add_service(site: Site, number: int) -> float:
+    """The node's milliseconds of CPU, with what it does in the background."""
+    file = site.cluster.directory / "service.yaml"
+    file.write_text(json.dumps(manifests.application(number, site.upstream)))
+    cpu = site.cluster.cpu_seconds()
+    await site.cluster.ctl("apply", "-f", str(file))
+    await asyncio.sleep(FOLLOW_SECONDS)
+    return (site.cluster.cpu_seconds() - cpu) * 1000
+
+
+async def services(run: Run) -> None:
+    counts = (run.options.bulk // 10, run.options.bulk)
+    async with temporary(run, "few", 0) as few, temporary(run, "many", 0) as many:
+        for site, count in zip((few, many), counts, strict=True):
+            await site.open(1)
+            await site.cluster.apply([manifests.application(number, site.upstream) for number in range(manifests.APPLICATIONS, count)])
+        await asyncio.sleep(QUIET_SECONDS)
+
+        # Both at once, because a machine's speed drifts.
+        numbers = range(counts[1], counts[1] + ADDED_SERVICES)
+        rounds = [await asyncio.gather(add_service(few, number), add_service(many, number)) for number in numbers]
+        small, large = (median(figures) for figures in zip(*rounds, strict=True))
+        figures = f"{small:.1f} ms of CPU among {counts[0]:,}, and {large:.1f} among {counts[1]:,}"
+        run.result(f"adding a Service takes {figures}: × {large / small:.2f} (goal: 2)")

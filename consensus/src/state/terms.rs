@@ -9,13 +9,17 @@ use octelium_api::{
     Kind, Object,
     budget::Subject,
     core::{
-        Budget, Credential, IdentityProvider, Session, User, identity_provider::spec::group_rule, user::spec::Type,
+        Budget, Credential, IdentityProvider, Service, Session, User, identity_provider::spec::group_rule,
+        user::spec::Type,
     },
-    kubernetes, login, name, route,
+    kubernetes, llm, login, name, openapi, route,
     team::{self, Team},
 };
 
 use super::{Row, State};
+
+/// An expression that compares the name of a Service has one of these words.
+pub const SERVICE_NAME_SIGNS: [&str; 2] = ["service.metadata", "api.name"];
 
 /// Something that resources have; Users, unless it says otherwise. Where there are two texts, the first is the name of an IdentityProvider.
 #[derive(Debug, Clone, Copy)]
@@ -68,8 +72,12 @@ pub enum Term<'a> {
     BudgetOf(Subject<'a>),
     /// Being for any Group, for a Budget.
     GroupBudgets,
-    /// A Budget's `spec.models`, whatever they are.
+    /// A Budget's `spec.models`, or a Service's block `llm`, whatever they are.
     Models,
+    /// A Service's block `openapi`, whatever it is.
+    OpenApi,
+    /// One of [`SERVICE_NAME_SIGNS`] anywhere in a Service.
+    ServiceNameSign,
     /// A name in one of these fields:
     ///
     /// - Of any kind: an attached Policy, or a parent of one.
@@ -129,6 +137,8 @@ impl Term<'_> {
             Self::CountedAs(session) => ["counted-as", session].join(" "),
             Self::GroupBudgets => "group-budgets".to_owned(),
             Self::Models => "models".to_owned(),
+            Self::OpenApi => "openapi".to_owned(),
+            Self::ServiceNameSign => "service-name-sign".to_owned(),
             Self::Names(Kind::Service, service) => ["names Service", &name::canonical_service(service)].join(" "),
             Self::Names(kind, name) => ["names", kind.name(), name].join(" "),
             Self::Policies => "policies".to_owned(),
@@ -241,6 +251,7 @@ pub(super) fn of(object: &Object) -> Vec<String> {
     {
         terms.push(Term::CountedAs(&status.counted_session_uid));
     }
+    add_service(object, &mut terms);
     add_names(object, &mut terms);
     add_policies(object, &mut terms);
     add_makers(object, &mut terms);
@@ -262,6 +273,16 @@ fn add_authentication<'a>(object: &'a Object, terms: &mut Vec<Term<'a>>) {
         _ => return,
     };
     terms.extend(proof.iter().map(|proof| &*proof.login_id).filter(|id| !id.is_empty()).map(Term::Login));
+}
+
+fn add_service(object: &Object, terms: &mut Vec<Term<'_>>) {
+    let Object::Service(Service { spec: Some(spec), .. }) = object else { return };
+    terms.extend(llm::written_blocks(spec).next().map(|_| Term::Models));
+    terms.extend(openapi::block(spec).map(|_| Term::OpenApi));
+
+    let encoded = object.encode();
+    let has_sign = SERVICE_NAME_SIGNS.iter().any(|sign| memchr::memmem::find(&encoded, sign.as_bytes()).is_some());
+    terms.extend(has_sign.then_some(Term::ServiceNameSign));
 }
 
 fn add_names<'a>(object: &'a Object, terms: &mut Vec<Term<'a>>) {

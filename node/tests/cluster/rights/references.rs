@@ -215,3 +215,13 @@ async fn derived_names_stay_in_their_team() {
         assert_says(&run(&shell, &format!("--homedir mem import {line}"), &input.to_string()).await, parts);
     }
 }
+
+#[tokio::test]
+async fn a_new_service_is_told_of_another_services_rule_that_names_it() {
+    let cluster = Cluster::start().await;
+    let naming = only(&[rule("DENY", "ctx.service.metadata.name == 'wiki.default'")]);
+    cluster.api.apply(&[service("web", "http://127.0.0.1:1", naming)]).await;
+
+    let said = cluster.api.apply(&[service("wiki", "http://127.0.0.1:1", json!({}))]).await.results.remove(0).warnings;
+    assert_says(&said.concat(), &["a rule of Service `web.default` already names `wiki.default`"]);
+}

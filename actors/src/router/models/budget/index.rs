@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use octelium_api::{Kind, budget::Subject};
 use octelium_consensus::State;
+use octelium_policy::compile_each;
 use smallvec::SmallVec;
 
 use super::{CompiledBudget, Spender};
@@ -54,6 +55,18 @@ pub struct Index {
 }
 
 impl Index {
+    /// Those of a state, compiled on all cores.
+    pub(crate) fn of(state: &State) -> Self {
+        let rows: Vec<_> = state.rows(Kind::Budget).collect();
+        let budgets = compile_each(&rows, |row| {
+            CompiledBudget::of(row.clone(), &row.read().object, state.index(), None).map(Arc::new)
+        });
+
+        let mut index = Self::default();
+        budgets.into_iter().flatten().for_each(|budget| index.add(budget));
+        index
+    }
+
     /// The Budget with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<CompiledBudget>> {
         self.by_name.get(name)
@@ -153,11 +166,15 @@ impl Index {
             }
 
             let budget = after.and_then(|row| CompiledBudget::of(row, &stored.object, new.index(), earlier.as_deref()));
-            if let Some(budget) = budget.map(Arc::new) {
-                self.set_listed(&budget, true);
-                self.by_name.insert(budget.name.clone(), budget);
+            if let Some(budget) = budget {
+                self.add(Arc::new(budget));
             }
         }
+    }
+
+    fn add(&mut self, budget: Arc<CompiledBudget>) {
+        self.set_listed(&budget, true);
+        self.by_name.insert(budget.name.clone(), budget);
     }
 
     /// Adds a Budget to the lists that it belongs in, or takes it out.

@@ -8,7 +8,10 @@ use octelium_api::{
     core::service::spec::Config,
     descriptor, openapi,
 };
-use octelium_consensus::{State, state::footprint};
+use octelium_consensus::{
+    State,
+    state::{Term, footprint},
+};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::MessageDescriptor;
 
@@ -119,10 +122,7 @@ pub fn document_of(object: &Object) -> Option<&str> {
 
 /// Those of all Services.
 pub fn documents(state: &State) -> HashSet<&str> {
-    if state.count(Kind::Config) == 0 {
-        return HashSet::new();
-    }
-    state.list(Kind::Service).filter_map(|stored| document_of(&stored.object)).collect()
+    state.with_term(Kind::Service, Term::OpenApi).filter_map(|stored| document_of(&stored.object)).collect()
 }
 
 fn document_lengths(state: &State) -> impl Iterator<Item = usize> {

@@ -163,7 +163,12 @@ impl Plan {
         };
 
         let search = ReferrerSearch::new(named.keys());
-        let with_rules = |kind| self.stored_in_sight(kind, &|| search.rows_with_rules(&self.state, kind));
+        let are_all_services = named.keys().all(|(kind, _)| *kind == Kind::Service);
+        let rows = |kind| match kind {
+            Kind::Service if are_all_services => self.state.rows_with_term(kind, Term::ServiceNameSign).collect(),
+            _ => search.rows_with_rules(&self.state, kind),
+        };
+        let with_rules = |kind| self.stored_in_sight(kind, &|| rows(kind));
         for stored in kinds.filter(|_| !named.is_empty()).flat_map(with_rules) {
             let holder = &stored.object;
             let before = found_in(holder);

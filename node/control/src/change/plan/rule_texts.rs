@@ -1,6 +1,7 @@
 //! Guesses which resources the rules of a resource name, from the quoted texts in them. It serves only for warnings.
 
 use octelium_api::{Kind, Object, require};
+use octelium_consensus::state::SERVICE_NAME_SIGNS;
 use prost_types::{Struct, Value, value};
 
 use crate::change::rules;
@@ -9,7 +10,7 @@ use crate::change::rules;
 const SIGNS: [(Kind, &[&str]); 6] = [
     (Kind::User, &["user.metadata", "userRef", "email"]),
     (Kind::Group, &["groups"]),
-    (Kind::Service, &["service.metadata", "api.name"]),
+    (Kind::Service, &SERVICE_NAME_SIGNS),
     (Kind::Namespace, &["namespace", "endsWith", "endswith"]),
     (Kind::Credential, &["credentialRef"]),
     (Kind::IdentityProvider, &["identityProvider"]),

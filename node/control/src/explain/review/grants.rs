@@ -103,8 +103,8 @@ impl<'a> Review<'a> {
         deadline: Instant,
     ) -> Result<Self, Late> {
         let mut tools_at = HashMap::<_, Vec<_>>::new();
-        for route in compiled.services() {
-            behind_tools(route).for_each(|service| tools_at.entry(service).or_default().push(route.clone()));
+        for route in compiled.routes.with_services_as_tools.iter().filter_map(|name| compiled.service(name)) {
+            route.services_as_tools().for_each(|service| tools_at.entry(service).or_default().push(route.clone()));
         }
 
         let shows_models = |route: &Route| route.llm.is_some() && selection.may_get(&route.service.stored().object);
@@ -511,10 +511,4 @@ fn number(all: &mut Vec<Words>, numbers: &mut HashMap<Words, usize>, words: Word
 fn extra(way: &Way, words: Words, targets: &[usize]) -> Grant {
     let reached = targets.iter().map(|&target| Reached { target, ..Reached::default() }).collect();
     Grant { words, reached, is_extra: true, ..Grant::through(way) }
-}
-
-/// The names of the Services whose operations are this one's tools.
-pub fn behind_tools(route: &Route) -> impl Iterator<Item = &str> {
-    let servers = route.configs().filter_map(|config| config.servers.as_ref()).flat_map(|servers| &servers.all);
-    servers.filter_map(|server| server.service.as_deref())
 }

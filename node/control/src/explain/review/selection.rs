@@ -109,8 +109,13 @@ impl Selection {
 
     /// The Services that serve requests, by name.
     pub fn routes(&self, compiled: &Compiled) -> Vec<Arc<Route>> {
+        self.among(compiled, &mut compiled.services())
+    }
+
+    /// The same with only these Services.
+    pub fn among(&self, compiled: &Compiled, routes: &mut dyn Iterator<Item = &Arc<Route>>) -> Vec<Arc<Route>> {
         let state = &compiled.state;
-        let all = compiled.services().filter(|route| self.model.is_none() || route.llm.is_some());
+        let all = routes.filter(|route| self.model.is_none() || route.llm.is_some());
         let all = all.filter(|route| self.service.as_ref().is_none_or(|only| *only == route.reference.name));
         let is_wanted = |route: &&Arc<Route>| {
             let is_suspended = route.team().and_then(|team| state.team(team)).is_some_and(|team| team.is_locked);

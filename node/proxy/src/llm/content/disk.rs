@@ -18,7 +18,10 @@ use octelium_api::{
     control::{CallContent, ContentMessage},
     duration, llm,
 };
-use octelium_consensus::{State, state::erasures};
+use octelium_consensus::{
+    State,
+    state::{Term, erasures},
+};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_records::{
     gaps::Cause,
@@ -208,7 +211,7 @@ impl Disk {
     pub fn purge(&self, earliest_millis: i64) -> Result<(), Error> {
         let _turn = self.turn.lock();
         let state = self.feed.borrow().clone();
-        let services = state.list(Kind::Service).map(|stored| &stored.object);
+        let services = state.with_term(Kind::Service, Term::Models).map(|stored| &stored.object);
         let kept: HashMap<_, _> =
             services.filter_map(|it| retention_millis(it).map(|time| (key(it.uid()), time))).collect();
         let erased = erasures::by_owner(&state);

@@ -10,7 +10,7 @@ use std::{
 use futures_util::FutureExt;
 use http::{HeaderValue, Method, header};
 use octelium_actors::router::{
-    Delivery, Hosts, Route, Share, Upstream,
+    CheckedRoutes, Delivery, Route, Share, Upstream,
     balancing::{Endpoint, Fault, Table, now},
     health_check::{HealthCheck, Probe},
 };
@@ -85,10 +85,7 @@ impl Streak {
 
 struct Prober {
     proxy: Rc<Proxy>,
-    hosts: Hosts,
-    routed: Hosts,
-    /// Those of the two that may have checks.
-    routes: Vec<Arc<Route>>,
+    routes: CheckedRoutes,
     /// By the uid of the Service and the ID of the endpoint.
     targets: HashMap<(Arc<str>, u64), (Rc<Target>, AbortHandle)>,
     tasks: JoinSet<()>,
@@ -101,9 +98,7 @@ pub(crate) async fn run(proxy: Rc<Proxy>) {
     let mut published = proxy.views.routes.follow();
     let mut prober = Prober {
         proxy,
-        hosts: Hosts::default(),
-        routed: Hosts::default(),
-        routes: Vec::new(),
+        routes: CheckedRoutes::default(),
         targets: HashMap::new(),
         tasks: JoinSet::new(),
         running: RUNNING.with(Rc::clone),
@@ -127,23 +122,14 @@ pub(crate) async fn run(proxy: Rc<Proxy>) {
 impl Prober {
     /// Returns whether they have changed.
     fn follow_routes(&mut self) -> bool {
-        let routes = self.proxy.routes();
-        if self.hosts.ptr_eq(&routes.hosts) && self.routed.ptr_eq(&routes.routed) {
-            return false;
-        }
-        (self.hosts, self.routed) = (routes.hosts.clone(), routes.routed.clone());
-        // A broken Service may name what its team must not reach.
-        let checked = routes.all().filter(|route| route.balancing().may_be_checked() && route.check_served().is_ok());
-        self.routes = checked.cloned().collect();
-        self.routes.sort_by(|one, other| one.uid.cmp(&other.uid));
-        self.routes.dedup_by(|one, other| one.uid == other.uid);
-        true
+        let earlier = std::mem::replace(&mut self.routes, self.proxy.routes().checked.clone());
+        !earlier.ptr_eq(&self.routes)
     }
 
     fn follow_endpoints(&mut self) {
         let (routes, now) = (self.routes.clone(), now());
         let (mut wanted, mut counts) = (HashSet::new(), HashMap::<&str, usize>::new());
-        for route in &routes {
+        for route in routes.values() {
             let count = counts.entry(owner(route)).or_default();
             for (_, delivery) in route.balancing().deliveries(now) {
                 let (Some(check), Some(first)) = (&delivery.health_check, delivery.endpoints.first()) else { continue };

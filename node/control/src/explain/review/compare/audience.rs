@@ -37,7 +37,7 @@ use octelium_policy::Policy;
 use super::{likeness::sift, touched::Touched};
 use crate::{
     change::rules::service_spec,
-    explain::review::{Compiled, grants::behind_tools, ways::Relevance},
+    explain::review::{Compiled, ways::Relevance},
 };
 
 /// With more, searching would cost as much as reviewing everybody.
@@ -123,7 +123,7 @@ impl<'c> Edit<'c> {
         self.routes.iter().any(|route| {
             let mut written = route.policies.iter().filter(|policy| !policy.origin().source().is_allow());
             // Roles count at the control API, and tools open other Services.
-            let reaches_further = route.reference.name == API_SERVICE || behind_tools(route).next().is_some();
+            let reaches_further = route.reference.name == API_SERVICE || route.services_as_tools().next().is_some();
             let mut allows = service_spec(&route.service.stored().object).into_iter().flat_map(allow::fields);
             let lists_everybody = allows.any(|(_, allow)| allow.logged_in);
             (reaches_further || lists_everybody) && !self.is_minor || written.any(|policy| self.bears_on(policy))

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::explain::review::{
     Compiled,
-    grants::{Grant, Review, Target, behind_tools},
+    grants::{Grant, Review, Target},
     models::{NO_MODEL, Usable},
     providers,
     selection::{ANYONE, OTHERS, Selection},
@@ -79,13 +79,15 @@ impl<'a> Sides<'a> {
     ) -> Result<Self, Late> {
         let routes = both.iter().flat_map(|side| touched.services.iter().filter_map(|name| side.service(name)));
         let services: HashSet<_> =
-            routes.flat_map(|route| behind_tools(route).chain([&*route.reference.name])).collect();
+            routes.flat_map(|route| route.services_as_tools().chain([&*route.reference.name])).collect();
         let has_providers = both.iter().any(|side| !providers::holders(&side.state).is_empty());
         let needs_all = !touched.users.is_empty() || touched.has_newcomers && has_providers;
 
-        let side = |compiled| {
-            let mut routes = selection.routes(compiled);
-            routes.retain(|route| needs_all || services.contains(&*route.reference.name));
+        let side = |compiled: &'a Compiled| {
+            let routes = match needs_all {
+                true => selection.routes(compiled),
+                false => selection.among(compiled, &mut services.iter().filter_map(|name| compiled.service(name))),
+            };
             let all = 0..routes.len();
             Ok(Side {
                 review: Review::new(compiled, selection, &routes, deadline)?,

@@ -86,11 +86,13 @@ impl Touched {
         }
 
         let has_all = causes.has_edition || causes.has_authorization;
-        let routes = present.services().filter(|route| {
-            has_all || causes.namespaces.contains(&*route.namespace.name) || causes.are_among(&route.policies)
-        });
-        touched.inheriting = routes.map(|route| route.reference.name.clone()).collect();
-        touched.services.extend(touched.inheriting.iter().cloned());
+        if has_all || !causes.namespaces.is_empty() || !causes.policies.is_empty() {
+            let routes = present.services().filter(|route| {
+                has_all || causes.namespaces.contains(&*route.namespace.name) || causes.are_among(&route.policies)
+            });
+            touched.inheriting = routes.map(|route| route.reference.name.clone()).collect();
+            touched.services.extend(touched.inheriting.iter().cloned());
+        }
 
         touched.groups = causes.groups.iter().map(|group| (*group).to_owned()).collect();
         touched.has_memberships = causes.has_edition || causes.has_providers || touched.has_teams;
