@@ -17,10 +17,33 @@ const DICTIONARY: &[u8] = b"\
 /// The longest run of other bytes. A UUID follows each shorter one, except at the end.
 const RUN_MAX: u8 = u8::MAX;
 
-/// The UUID that is written exactly so.
+/// The value of each lower-case hexadecimal digit, and 255 for all other bytes.
+const DIGITS: [u8; 256] = {
+    let mut values = [u8::MAX; 256];
+    let mut value = 0;
+    while value < 16 {
+        values[b"0123456789abcdef"[value] as usize] = value as u8;
+        value += 1;
+    }
+    values
+};
+
+/// The UUID that is written exactly so. The parser of `uuid` took a twentieth of a large start.
 pub(super) fn canonical_uuid(text: &[u8]) -> Option<Uuid> {
-    let is_hyphenated = text.len() == Hyphenated::LENGTH && text[8] == b'-' && text[13] == b'-';
-    if is_hyphenated && !text.iter().any(u8::is_ascii_uppercase) { Uuid::try_parse_ascii(text).ok() } else { None }
+    let text: &[u8; Hyphenated::LENGTH] = text.try_into().ok()?;
+    if !matches!([text[8], text[13], text[18], text[23]], [b'-', b'-', b'-', b'-']) {
+        return None;
+    }
+
+    let mut bytes = [0; 16];
+    let mut bits = 0;
+    for (byte, at) in bytes.iter_mut().zip([0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34]) {
+        let high = DIGITS[usize::from(text[at])];
+        let low = DIGITS[usize::from(text[at + 1])];
+        *byte = (high << 4) | low;
+        bits |= high | low;
+    }
+    (bits < 16).then(|| Uuid::from_bytes(bytes))
 }
 
 /// Half of a Session is UUIDs, which LZ4 can't shorten, so they become binary first.
@@ -78,6 +101,15 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn only_the_canonical_text_is_a_uuid(number: u128, at in 0..36_usize, byte: u8) {
+            let mut text = Uuid::from_u128(number).to_string().into_bytes();
+            prop_assert_eq!(canonical_uuid(&text), Some(Uuid::from_u128(number)));
+            text[at] = byte;
+            let expected = Uuid::try_parse_ascii(&text).ok().filter(|uuid| uuid.to_string().as_bytes() == text);
+            prop_assert_eq!(canonical_uuid(&text), expected);
+        }
 
         #[test]
         fn all_bytes_come_back(parts in vec(part(), 0..8)) {
