@@ -147,9 +147,13 @@ impl Recovery<'_> {
             if self.purged.is_some_and(|purged| found.log_id.index <= purged.index) {
                 continue;
             }
-            // It is only checked here, since the log can be much larger than the memory.
-            record::decode(found.log_id, found.payload)
-                .map_err(|reason| Error::corrupt(path, *offset, format!("entry {}: {reason}", found.log_id.index)))?;
+            // It is only checked here, since the log can be much larger than the memory. A committed entry is either in the
+            // snapshot, or decoded when the start replays it.
+            if self.committed.is_none_or(|committed| found.log_id.index > committed) {
+                record::decode(found.log_id, found.payload).map_err(|reason| {
+                    Error::corrupt(path, *offset, format!("entry {}: {reason}", found.log_id.index))
+                })?;
+            }
             let bytes = record::HEAD_BYTES + found.payload.len();
             let position = LogPosition { file: Arc::clone(&segment.file), offset: *offset };
             self.slots.push_back(Slot { log_id: found.log_id, bytes, position: Some(position), entry: None });
