@@ -39,7 +39,7 @@ impl Compaction {
                 self.raft.trigger().purge_log(first - 1).await.ok();
             }
 
-            let due_bytes = self.snapshots.log_bytes_max().max(SMALL_LOG_BYTES);
+            let due_bytes = self.snapshots.replayed_bytes_max().max(SMALL_LOG_BYTES);
             let recent = applied.get().map_or(0, |last| self.log.first_within(last.index, due_bytes));
             if recent > index_after(snapshot.get()) {
                 self.raft.trigger().snapshot().await.ok();

@@ -7,8 +7,10 @@
 
 mod reread;
 
+mod spool;
+
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, BufReader, BufWriter, Read, Seek, Write},
     path::{Path, PathBuf},
     sync::{
@@ -23,6 +25,7 @@ use prost::Message;
 use tokio::sync::MutexGuard;
 
 pub use self::reread::Cursor;
+pub use self::spool::{Spool, receive};
 use crate::{
     disk_space, durable,
     error::Error,
@@ -30,7 +33,7 @@ use crate::{
     log_store::disk::Disk,
     machine,
     raft::{Membership, SnapshotMeta, StoredMembership},
-    state::State,
+    state::{InvalidRecord, Loader, State},
 };
 
 /// A snapshot that didn't fit is tried again after this time.
@@ -48,6 +51,8 @@ const RECORD_BYTES_MAX: usize = 2 * crate::raft::COMMAND_BYTES_MAX;
 pub enum SnapshotData {
     /// One that was built or received.
     State(Box<State>),
+    /// One that was received, and is on the disk already.
+    Received(Box<State>, Spool),
     /// One that is sent. As a state, it would take its memory again for each receiver.
     File { path: PathBuf, file: File },
 }
@@ -61,7 +66,7 @@ impl From<State> for SnapshotData {
 impl SnapshotData {
     pub fn into_state(self) -> Result<State, Error> {
         match self {
-            Self::State(state) => Ok(*state),
+            Self::State(state) | Self::Received(state, _) => Ok(*state),
             Self::File { path, file } => Ok(read_from(&path, file, &State::default())?.1),
         }
     }
@@ -69,7 +74,7 @@ impl SnapshotData {
     /// 0 if it is in no file.
     pub fn file_bytes(&self) -> u64 {
         match self {
-            Self::State(_) => 0,
+            Self::State(_) | Self::Received(..) => 0,
             Self::File { file, .. } => file.metadata().map_or(0, |metadata| metadata.len()),
         }
     }
@@ -81,7 +86,7 @@ impl SnapshotData {
     pub fn send(self, meta: &SnapshotMeta, sink: impl Write) -> Result<(), Error> {
         let (path, file) = match self {
             Self::File { path, file } => (path, file),
-            Self::State(state) => {
+            Self::State(state) | Self::Received(state, _) => {
                 write_to(sink, meta, &state).ok();
                 return Ok(());
             }
@@ -182,7 +187,12 @@ impl Snapshots {
         self.inner.newest.read().as_ref().map_or(0, |newest| newest.bytes)
     }
 
-    /// How much of the log is worth replaying in place of a snapshot. An entry takes longer to apply than a record to read.
+    /// How much of the log may follow the newest one. An entry takes several times longer to apply than a record to read.
+    pub fn replayed_bytes_max(&self) -> u64 {
+        self.bytes() / 4
+    }
+
+    /// How much of the log is worth sending in place of a snapshot.
     pub fn log_bytes_max(&self) -> u64 {
         self.bytes() / 2
     }
@@ -246,7 +256,23 @@ impl Snapshots {
         self.replace(lock, meta, state).await
     }
 
-    /// The same, whatever the present one is.
+    /// The same for one that has arrived. Returns its state.
+    pub async fn install(&self, meta: SnapshotMeta, data: SnapshotData) -> io::Result<State> {
+        let SnapshotData::Received(state, spool) = data else {
+            let state = data.into_state().map_err(io::Error::other)?;
+            return self.save(meta, state.clone()).await.map(|()| state);
+        };
+
+        let _lock = self.inner.writing.lock().await;
+        if self.newest().is_none_or(|newest| newest.last_log_id < meta.last_log_id) {
+            let path = self.inner.path.clone();
+            let bytes = machine::blocking(move || spool.install(&path)).await??;
+            *self.inner.newest.write() = Some(Newest { meta, bytes, state: None });
+        }
+        Ok(*state)
+    }
+
+    /// Like [`Self::save`], whatever the present one is.
     pub async fn save_over(&self, meta: SnapshotMeta, state: State) -> io::Result<()> {
         let lock = self.inner.writing.lock().await;
         self.replace(lock, meta, state).await
@@ -375,85 +401,46 @@ fn read(path: &Path) -> Result<Option<(SnapshotMeta, State, u64)>, Error> {
         Err(error) => return Err(Error::io("open", path)(error)),
     };
     let bytes = file.metadata().map_err(Error::io("read", path))?.len();
-    read_records(path, &*file, Blocks::Source(&file), &State::default()).map(|(meta, state)| Some((meta, state, bytes)))
+    read_records(path, &*file, Some(&file), &State::default()).map(|(meta, state)| Some((meta, state, bytes)))
 }
 
 /// Reads the form of a snapshot to its end; `path` names it in errors. What `known` has too is shared with it.
 pub fn read_from(path: &Path, reader: impl Read, known: &State) -> Result<(SnapshotMeta, State), Error> {
-    read_records(path, reader, Blocks::Memory, known)
+    read_records(path, reader, None, known)
 }
 
-/// The same, with the closed blocks of usage in a nameless file of `directory`, as far as that has room.
-pub fn receive(
-    path: &Path,
-    reader: impl Read,
-    known: &State,
-    directory: &Path,
-) -> Result<(SnapshotMeta, State), Error> {
-    let name = directory.join("blocks").with_extension(durable::TEMPORARY);
-    let spool = File::options().read(true).write(true).create(true).truncate(true).open(&name).map(Arc::new);
-    let spool = fs::remove_file(&name).and(spool);
-    read_records(path, reader, spool.as_ref().map_or(Blocks::Memory, Blocks::Spool), known)
-}
-
-/// Where the closed blocks of usage are until the next snapshot is saved.
-#[derive(Clone, Copy)]
-enum Blocks<'a> {
-    Memory,
-    /// The file that is being read.
-    Source(&'a Arc<File>),
-    /// A file to which they are appended, in the form that they have in a snapshot.
-    Spool(&'a Arc<File>),
-}
-
-/// Returns the offset at which they end.
-fn append(mut file: &File, bytes: &[u8]) -> io::Result<u64> {
-    file.write_all(bytes)?;
-    file.stream_position()
-}
-
+/// The closed blocks of usage stay in `copy`, as far as that has what `reader` gives.
 fn read_records(
     path: &Path,
     reader: impl Read,
-    blocks: Blocks<'_>,
+    copy: Option<&Arc<File>>,
     known: &State,
 ) -> Result<(SnapshotMeta, State), Error> {
+    let invalid = |InvalidRecord { offset, reason }| Error::corrupt(path, offset, reason);
     let mut source = Source::open(path, reader)?;
-    let mut state = State::default();
-    let mut meta = None;
-    let mut rebase = Default::default();
-    for number in 0.. {
-        let at = source.offset;
-        let corrupt = |reason: String| Error::corrupt(path, at, reason);
-        match (source.record(number)?, &meta) {
-            (form::Content::Head(head), None) => {
-                state.advance(head.index);
-                rebase = state.rebase_on(known);
-                state.replaced();
-                meta = Some(snapshot_meta(head).map_err(corrupt)?);
-            }
-            (form::Content::End(end), Some(_)) if end.records == number => break,
-            (form::Content::ClosedUsage(block), Some(_)) => {
-                let place = match blocks {
-                    Blocks::Memory => None,
-                    Blocks::Source(file) => Some((file, source.offset)),
-                    Blocks::Spool(file) => append(file, &block.encode_to_vec()).ok().map(|end| (file, end)),
-                };
-                let handle = state.restore_block(block);
-                if let Some((file, end)) = place {
-                    handle.move_to(file, end);
+    let form::Content::Head(head) = source.record(0)? else {
+        return Err(Error::corrupt(path, HEAD_BYTES as u64, "its first record is missing"));
+    };
+    let mut loader = Loader::new(head.index, known);
+    let meta = snapshot_meta(head).map_err(|reason| Error::corrupt(path, HEAD_BYTES as u64, reason))?;
+
+    for number in 1.. {
+        let offset = source.offset;
+        match source.record(number)? {
+            form::Content::End(end) if end.records == number => break,
+            form::Content::ClosedUsage(block) => {
+                let handle = loader.add_block(block);
+                if let Some(file) = copy.filter(|file| file.metadata().is_ok_and(|it| it.len() >= source.offset)) {
+                    handle.move_to(file, source.offset);
                 }
             }
-            (form::Content::Resource(resource), Some(_)) if rebase.advance(&mut state, &resource) => {}
-            (content, Some(_)) => state.restore_sharing(content, known).map_err(corrupt)?,
-            (_, None) => return Err(corrupt("its first record is missing".to_owned())),
+            content => loader.add(offset, content).map_err(invalid)?,
         }
     }
     if !source.at_end()? {
         return Err(Error::damaged(path, source.offset, "something follows its end"));
     }
-    rebase.finish(&mut state);
-    meta.map(|meta| (meta, state)).ok_or_else(|| Error::corrupt(path, 0, "it is empty"))
+    Ok((meta, loader.finish().map_err(invalid)?))
 }
 
 fn snapshot_meta(head: form::Head) -> Result<SnapshotMeta, String> {

@@ -28,10 +28,12 @@ use imbl::OrdMap;
 use octelium_api::{Kind, Object, level::Level};
 
 pub use apply::apply;
+pub(crate) use apply::apply_in_place;
 pub use changes::Change;
 pub(crate) use digest::LastRequest;
 pub use digest::Sample;
 pub use import::Import;
+pub(crate) use records::{InvalidRecord, Loader};
 pub use resources::Order;
 pub use row::{Row, is_compressed};
 pub use terms::{SERVICE_NAME_SIGNS, Term};

@@ -13,14 +13,14 @@ use tokio::sync::watch;
 
 use crate::{
     check::Checkpoints,
-    command::Outcome,
+    command::{Command, Outcome},
     log_clock::LogClock,
     log_store,
     machine::{self, boot_time_ns},
     metrics::Metrics,
     raft::{LogId, Proposal, SnapshotMeta, StoredMembership, TypeConfig},
     snapshot::{SnapshotData, Snapshots},
-    state::{State, apply},
+    state::{State, apply, apply_in_place},
 };
 
 /// After so many entries the state is published and the proposers get their answers.
@@ -30,8 +30,8 @@ const PUBLISH_AFTER_BYTES: usize = 1 << 20;
 /// A larger entry is applied on a blocking thread. On a node that is short of CPU, it would hold up heartbeats until an election.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// A larger snapshot is made only when the log since the last one has become half as large. That bounds both what is written for
-/// snapshots and what a start replays.
+/// A larger snapshot is made only when the log since the last one has become a quarter as large. That bounds both what is written
+/// for snapshots and what a start replays.
 const SNAPSHOT_BYTES_SMALL: u64 = if cfg!(test) { 100 << 10 } else { 4 << 20 };
 
 /// Where each entry of the log is is held in memory: there are no more of them than about this.
@@ -52,6 +52,23 @@ pub struct StateMachine {
     metrics: Metrics,
     /// Set once the log has been replayed, since nobody compares an earlier state.
     pub(crate) checkpoints: Option<Arc<Checkpoints>>,
+}
+
+/// Consecutive commands that were applied without a copy of the state between them.
+struct Streak {
+    before: State,
+    commands: Vec<(u64, Arc<Command>)>,
+}
+
+impl Streak {
+    /// Makes the state after them again.
+    fn repeat(&self) -> State {
+        let mut state = self.before.clone();
+        for (index, command) in &self.commands {
+            apply(&mut state, *index, command);
+        }
+        state
+    }
 }
 
 impl StateMachine {
@@ -80,18 +97,23 @@ impl StateMachine {
         self.apply(entries.map_ok(|entry| (entry, None)).boxed()).await
     }
 
-    async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> io::Result<Outcome> {
-        if proposal.bytes.len() <= INLINE_BYTES_MAX {
-            let command = proposal.into_command()?;
-            let outcome = apply(&mut self.state, index, &command);
-            #[cfg(feature = "simulation")]
-            crate::simulation::spoil(&mut self.state);
-            if let Some((checkpoints, sample)) = self.checkpoints.as_ref().zip(command.sample) {
-                checkpoints.offer(self.state.clone(), sample);
-            }
-            return Ok(outcome);
+    /// `streak` must lead to the present state. It is returned if the next command can continue it.
+    fn apply_small(&mut self, index: u64, command: Arc<Command>, streak: Option<Streak>) -> (Outcome, Option<Streak>) {
+        let mut streak = streak.unwrap_or_else(|| Streak { before: self.state.clone(), commands: Vec::new() });
+        let outcome = apply_in_place(&mut self.state, index, &command, || streak.repeat());
+        #[cfg(feature = "simulation")]
+        crate::simulation::spoil(&mut self.state);
+        if let Some((checkpoints, sample)) = self.checkpoints.as_ref().zip(command.sample) {
+            checkpoints.offer(self.state.clone(), sample);
         }
+        streak.commands.push((index, command));
 
+        // A refusal ends it, so that no command is repeated twice.
+        let is_applied = matches!(outcome, Outcome::Applied { .. });
+        (outcome, is_applied.then_some(streak))
+    }
+
+    async fn apply_large(&mut self, index: u64, proposal: Proposal) -> io::Result<Outcome> {
         let mut state = self.state.clone();
         let applying = machine::blocking(move || {
             let outcome = apply(&mut state, index, &*proposal.into_command()?);
@@ -122,12 +144,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut answers = Vec::new();
         let mut unpublished = 0;
         let mut unpublished_bytes = 0;
+        let mut streak = None;
         while let Some((entry, responder)) = entries.try_next().await? {
             let index = entry.log_id.index;
+            let earlier = streak.take();
             let outcome = match entry.payload {
+                EntryPayload::Normal(proposal) if proposal.bytes.len() <= INLINE_BYTES_MAX => {
+                    unpublished_bytes += proposal.bytes.len();
+                    let (outcome, longer) = self.apply_small(index, proposal.into_command()?, earlier);
+                    streak = longer;
+                    outcome
+                }
                 EntryPayload::Normal(proposal) => {
                     unpublished_bytes += proposal.bytes.len();
-                    self.apply_proposal(index, proposal).await?
+                    self.apply_large(index, proposal).await?
                 }
                 EntryPayload::Membership(membership) => {
                     self.state.change_members(index, self.membership.membership(), &membership);
@@ -150,6 +180,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.publish();
                 unpublished = 0;
                 unpublished_bytes = 0;
+                streak = None;
                 answers.drain(..).for_each(|(responder, outcome)| responder.send(outcome));
             }
         }
@@ -166,7 +197,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let after = index(self.snapshots.newest().and_then(|newest| newest.last_log_id));
             let entries = index(self.last_applied).saturating_sub(after);
             entries >= LOG_ENTRIES_MAX.max(bytes / SNAPSHOT_BYTES_PER_ENTRY)
-                || self.log.bytes_after(after) >= self.snapshots.log_bytes_max()
+                || self.log.bytes_after(after) >= self.snapshots.replayed_bytes_max()
         };
         match force
             || (bytes <= SNAPSHOT_BYTES_SMALL || self.snapshots.is_wanted() || is_worth_it()) && self.snapshots.fits()
@@ -182,11 +213,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
-        let snapshot = snapshot.into_state().map_err(io::Error::other)?;
-        self.snapshots.save(meta.clone(), snapshot.clone()).await?;
+        self.state = self.snapshots.install(meta.clone(), snapshot).await?;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.state = snapshot;
         self.publish();
         Ok(())
     }
@@ -223,3 +252,6 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         Ok(Snapshot { meta: self.meta.clone(), snapshot: self.state.clone().into() })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -200,7 +200,7 @@ async fn snapshots_let_the_log_go_and_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_large_state_is_written_again_only_after_half_as_much_of_log() {
+async fn a_large_state_is_written_again_only_after_a_quarter_as_much_of_log() {
     let directory = tempfile::tempdir().unwrap();
     let replica = open(directory.path()).await;
     let large = || command(vec![Write::PutKey { name: "large".to_owned(), sealed: vec![7; 150 << 10] }]);

@@ -1,12 +1,13 @@
 use std::{fs, os::unix::fs::FileExt};
 
+use octelium_api::{Kind, Object};
 use openraft::vote::RaftLeaderId;
 
 use super::*;
 use crate::{
     command::{Command, Outcome, Write},
     raft::{LeaderId, LogId},
-    state::apply,
+    state::{Term, apply},
     testing::{command, create, update, user},
 };
 
@@ -173,10 +174,75 @@ fn what_the_receiver_had_before_does_not_change_a_snapshot() {
         let mut sent = Vec::new();
         write_to(&mut sent, &meta(state.index()), state).unwrap();
         for known in &states {
-            let (_, received) = receive(Path::new("sent"), sent.as_slice(), known, directory.path()).unwrap();
+            let received = receive(Path::new("sent"), sent.as_slice(), known, &Disk::default(), directory.path());
+            let received = received.unwrap().1.into_state().unwrap();
             assert_eq!((received.hash(), received.footprint()), (state.hash(), state.footprint()));
             assert!(received.names(octelium_api::Kind::User).eq(state.names(octelium_api::Kind::User)));
         }
     }
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn a_received_snapshot_is_stored_even_if_the_disk_was_full_as_it_arrived() {
+    let mut sent = Vec::new();
+    write_to(&mut sent, &meta(13), &state()).unwrap();
+    for room in [None, Some(20)] {
+        let directory = tempfile::tempdir().unwrap();
+        let snapshots = open(directory.path()).unwrap();
+        let disk = Disk::default();
+        *disk.faults.bytes_left.lock() = room;
+
+        let (_, data) =
+            receive(Path::new("sent"), sent.as_slice(), &State::default(), &disk, directory.path()).unwrap();
+        assert_eq!(matches!(data, SnapshotData::Received(..)), room.is_none());
+        assert_eq!(snapshots.install(meta(13), data).await.unwrap().hash(), state().hash());
+        assert_eq!((snapshots.newest(), snapshots.bytes()), (Some(meta(13)), sent.len() as u64));
+        assert_eq!(fs::read(directory.path().join("snapshot")).unwrap(), sent);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "the lock and the snapshot");
+    }
+}
+
+fn member(number: usize) -> Object {
+    let mut object = user(&format!("u{number}"), &format!("name-{number}"), "v1");
+    let Object::User(user) = &mut object else { unreachable!() };
+    user.spec.get_or_insert_default().groups = vec![format!("group-{}", number % 40)];
+    object
+}
+
+#[test]
+fn resources_that_are_read_in_many_parts_are_all_found() {
+    let mut known = State::default();
+    apply(&mut known, 1, &command((0..100).map(member).map(create).collect()));
+    let mut state = known.clone();
+    apply(&mut state, 2, &command((100..300).map(member).map(create).collect()));
+    let mut sent = Vec::new();
+    write_to(&mut sent, &meta(2), &state).unwrap();
+
+    for known in [State::default(), known] {
+        let (_, read) = read_from(Path::new("sent"), sent.as_slice(), &known).unwrap();
+        assert_eq!((read.hash(), read.footprint()), (state.hash(), state.footprint()));
+        for object in (0..300).map(member) {
+            assert_eq!(read.get(Kind::User, object.uid()).unwrap().object, object);
+            assert_eq!(read.by_name(Kind::User, object.name()).unwrap().object, object);
+        }
+        for (group, count) in [("group-0", 8), ("group-39", 7)] {
+            let term = Term::Names(Kind::Group, group);
+            assert_eq!([read.count_users_with(term), read.users_with(term, 0).count()], [count; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_resource_that_is_there_twice_is_refused() {
+    let known = State::default();
+    for twin in [user("u0", "other", "v1"), user("other", "name-0", "v1")] {
+        let mut loader = Loader::new(0, &known);
+        for (index, object) in (1..).zip((0..60).map(member).chain([twin])) {
+            let mut state = State::default();
+            apply(&mut state, index, &command(vec![create(object)]));
+            state.records().for_each(|record| loader.add(0, record).unwrap());
+        }
+        assert!(loader.finish().unwrap_err().reason.contains("twice"));
+    }
 }

@@ -2,7 +2,11 @@
 
 use octelium_api::{Kind, Object};
 
-use super::{SEALED_BY, State, Stored, resources::Order, usage};
+use super::{
+    SEALED_BY, State, Stored,
+    resources::{Entry, Order},
+    usage,
+};
 use crate::{
     command::{Accounting, Command, Expected, Outcome, Place, Write},
     raft::Membership,
@@ -11,6 +15,18 @@ use crate::{
 
 /// Applies the command of the log entry `index`: all of it, or nothing but the index and the memory of its request id.
 pub fn apply(state: &mut State, index: u64, command: &Command) -> Outcome {
+    // The copy shares everything with the original until a write touches it.
+    let before = state.clone();
+    apply_in_place(state, index, command, || before)
+}
+
+/// The same without a copy, which makes each write copy its path in every map. `before` makes the earlier state again, for a refusal.
+pub(crate) fn apply_in_place(
+    state: &mut State,
+    index: u64,
+    command: &Command,
+    before: impl FnOnce() -> State,
+) -> Outcome {
     state.index = index;
     if !command.request_id.is_empty()
         && let Some(outcome) = state.requests.outcome(&command.request_id)
@@ -18,14 +34,12 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> Outcome {
     {
         return outcome.clone();
     }
-    // The copy shares everything with the original until a write touches it; a refused command just drops it.
-    let mut next = state.clone();
-    let outcome = match change(&mut next, index, command) {
-        Ok(()) => {
-            *state = next;
-            Outcome::Applied { index }
+    let outcome = match change(state, index, command) {
+        Ok(()) => Outcome::Applied { index },
+        Err(conflict) => {
+            *state = State { index, ..before() };
+            conflict
         }
-        Err(conflict) => conflict,
     };
     if !command.request_id.is_empty() {
         state.requests.remember(index, &command.request_id, outcome.clone());
@@ -184,7 +198,7 @@ fn put(
         (Expected::Absent, None) if table.by_name(name).is_some() => refuse("it already exists"),
         (Expected::Absent, None) => {
             let stored = Stored { object: object.clone(), sealed: sealed.map(Into::into), created_index: order.index };
-            table.insert(order, &stored.into(), None);
+            table.insert(Entry::new(order, &stored.into()));
             state.budgets.open_for(object);
             Ok(())
         }

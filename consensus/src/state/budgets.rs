@@ -236,6 +236,23 @@ impl Accounts {
         self.put(id, account);
         Ok(())
     }
+
+    /// Adds restored accounts. Their ids must follow all of these, as they do in a snapshot.
+    pub(super) fn append(&mut self, later: Self) -> Result<(), String> {
+        let last = self.active.get_max().map(|(id, _)| *id).max(self.idle.last_id());
+        if later.iter().next().is_some_and(|(first, _)| Some(*first) <= last) {
+            return Err("the accounts of budgets are out of order".to_owned());
+        }
+
+        self.active.extend(later.active);
+        self.idle.append(&later.idle);
+        self.recalled.extend(later.recalled);
+        self.ends.extend(later.ends);
+        self.groups.extend(later.groups);
+        self.windows = later.windows.union_with(self.windows.clone(), u64::max);
+        self.dynamic_count += later.dynamic_count;
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,10 @@
 //! A persistent ordered map whose pages have no spare room. It takes half the memory of an `OrdMap`, whose leaves are mostly half empty.
 
-use std::{borrow::Borrow, ops::RangeInclusive, sync::Arc};
+use std::{
+    borrow::Borrow,
+    ops::{Bound, RangeInclusive},
+    sync::Arc,
+};
 
 use imbl::OrdMap;
 
@@ -49,11 +53,30 @@ impl<K: Ord + Clone, V: Clone> Index<K, V> {
 
     /// Returns whether the key is new. Otherwise its value stays.
     pub fn insert(&mut self, key: K, value: V) -> bool {
-        let found = self.pages.get_prev(&key).or_else(|| self.pages.iter().next());
-        let page = found.map(|(_, page)| page.clone()).unwrap_or_default();
+        let page = self.page_for(&key);
         let Err(at) = search(&page, &key) else { return false };
         self.replace(&page, &[&page[..at], &[(key, value)], &page[at..]].concat());
         true
+    }
+
+    /// The same for many, which copies each page once. Returns whether all keys are new.
+    pub fn extend(&mut self, mut entries: Vec<(K, V)>) -> bool {
+        entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        let mut entries = entries.into_iter().peekable();
+        let mut are_new = true;
+        while let Some((least, _)) = entries.peek() {
+            let page = self.page_for(least);
+            let end = page.first().and_then(|(first, _)| self.first_after(first));
+            let mut merged = page.to_vec();
+            merged.extend(std::iter::from_fn(|| entries.next_if(|(key, _)| end.is_none_or(|end| key < end))));
+            merged.sort_by(|(one, _), (other, _)| one.cmp(other));
+
+            let length = merged.len();
+            merged.dedup_by(|(one, _), (other, _)| one == other);
+            are_new &= merged.len() == length;
+            self.replace(&page, &merged);
+        }
+        are_new
     }
 
     /// Returns whether the key was there.
@@ -65,6 +88,17 @@ impl<K: Ord + Clone, V: Clone> Index<K, V> {
         let Ok(at) = search(&page, key) else { return false };
         self.replace(&page, &[&page[..at], &page[at + 1..]].concat());
         true
+    }
+
+    /// The page into which a key belongs. It is empty if there is none.
+    fn page_for(&self, key: &K) -> Page<K, V> {
+        let found = self.pages.get_prev(key).or_else(|| self.pages.iter().next());
+        found.map(|(_, page)| page.clone()).unwrap_or_default()
+    }
+
+    /// The first key of the next page.
+    fn first_after(&self, key: &K) -> Option<&K> {
+        self.pages.range::<_, K>((Bound::Excluded(key), Bound::Unbounded)).next().map(|(first, _)| first)
     }
 
     fn replace(&mut self, old: &[(K, V)], new: &[(K, V)]) {
@@ -114,6 +148,18 @@ mod tests {
             prop_assert!(map.keys().all(|key| index.remove(key)));
             prop_assert!(index.pages.is_empty());
             prop_assert!(earlier.iter().rev().copied().eq(map.into_iter().rev()));
+        }
+
+        #[test]
+        fn it_takes_many_keys_at_once(batches in vec(vec(0..20_000_u32, 0..200), 0..10)) {
+            let mut index = Index::default();
+            let mut map = BTreeMap::new();
+            for keys in batches {
+                let new = keys.iter().filter(|key| map.insert(**key, !**key).is_none()).count();
+                prop_assert_eq!(index.extend(keys.iter().map(|key| (*key, !key)).collect()), new == keys.len());
+                prop_assert!(map.iter().all(|(key, value)| index.get(key) == Some(value)));
+            }
+            prop_assert!(index.iter().copied().eq(map));
         }
     }
 }

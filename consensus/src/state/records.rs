@@ -1,15 +1,15 @@
 //! The state as a list of stored records, in one order that depends on nothing but the state: for snapshots and digests.
 
+mod loader;
 mod rebase;
-
-use std::sync::Arc;
 
 use octelium_api::Kind;
 use prost::Message;
 
-use super::{State, Stored, resources::Order, usage};
+pub(crate) use self::loader::{InvalidRecord, Loader};
+use super::State;
 use crate::{
-    command::{Outcome, kind, level, number, object},
+    command::{Outcome, kind, level, number},
     form,
 };
 
@@ -50,34 +50,21 @@ impl State {
         level.into_iter().chain(resources).chain(keys).chain(requests).chain(self.grants.records()).chain(accounting)
     }
 
-    /// Puts a closed block of usage back.
-    pub(crate) fn restore_block(&mut self, block: usage::Block) -> Arc<usage::Handle> {
-        self.usage.restore_closed(block)
-    }
-
+    /// A copy that is made of these records.
     #[cfg(test)]
-    pub(crate) fn restore(&mut self, content: form::Content) -> Result<(), String> {
-        self.restore_sharing(content, &Self::default())
+    pub(crate) fn of_records(index: u64, records: impl Iterator<Item = form::Content>) -> Self {
+        let known = Self::default();
+        let mut loader = Loader::new(index, &known);
+        records.for_each(|record| loader.add(0, record).unwrap());
+        loader.finish().unwrap()
     }
 
-    /// Puts one of [`Self::records`] back. A resource or key that `known` has too is shared with it.
+    /// Puts back a record that [`Loader`] gives to no thread. A key that `known` has too is shared with it.
     ///
     /// # Errors
     /// A sentence, if the record doesn't belong into a state.
-    pub(crate) fn restore_sharing(&mut self, content: form::Content, known: &Self) -> Result<(), String> {
+    fn restore(&mut self, content: form::Content, known: &Self) -> Result<(), String> {
         match content {
-            form::Content::Resource(resource) => {
-                let object = object(resource.kind, &resource.object)?;
-                let table = self.table_mut(object.kind());
-                if table.get(object.uid()).is_some() || table.by_name(object.name()).is_some() {
-                    return Err(format!("the {} `{}` is there twice", object.kind(), object.name()));
-                }
-                let order = Order { index: resource.created_index, position: resource.created_position };
-                let sealed = resource.sealed.map(Into::into);
-                let stored = Stored { object, sealed, created_index: order.index };
-                let same = known.table(stored.object.kind()).at(&order).map(|(_, held)| held);
-                table.insert(order, &stored.into(), same);
-            }
             form::Content::Key(key) => {
                 let same = known.key(&key.name).filter(|same| same[..] == key.sealed[..]);
                 self.put_key(&key.name, same.cloned().unwrap_or_else(|| key.sealed.into()));
@@ -95,13 +82,14 @@ impl State {
             form::Content::Limits(limits) => self.grants.restore_limits(limits),
             form::Content::Counter(counter) => self.grants.restore_counter(counter)?,
             form::Content::Receipt(receipt) => self.budgets.restore_receipt(receipt),
-            form::Content::Account(account) => self.budgets.restore_account(account)?,
             form::Content::UsageHead(head) => self.usage.restore_head(head),
             form::Content::UsageRow(row) => self.usage.restore_row(row)?,
-            form::Content::OpenUsage(block) => self.usage.restore_open(&block)?,
-            form::Content::ClosedUsage(_) | form::Content::Head(_) | form::Content::End(_) => {
-                return Err("a record is out of place".to_owned());
-            }
+            form::Content::Resource(_)
+            | form::Content::Account(_)
+            | form::Content::OpenUsage(_)
+            | form::Content::ClosedUsage(_)
+            | form::Content::Head(_)
+            | form::Content::End(_) => return Err("a record is out of place".to_owned()),
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use aws_lc_rs::digest;
-use imbl::{OrdMap, OrdSet, ordmap::Entry};
-use octelium_api::{Object, budget::ledger_uid, team};
+use imbl::{OrdMap, OrdSet, ordmap::Entry::Occupied};
+use octelium_api::{Kind, Object, budget::ledger_uid, team};
 
 use super::{Row, Stored, compression::canonical_uuid, index::Index, row::Held, terms};
 
@@ -42,6 +42,65 @@ pub(super) struct Table {
     pub(super) footprint: usize,
     /// How many have a [`ledger_uid`].
     pub(super) ledger_uids: usize,
+}
+
+/// All that a table needs of a resource. Making it takes far longer than adding it.
+pub(super) struct Entry {
+    pub kind: Kind,
+    order: Order,
+    uid: Owner,
+    name: Arc<str>,
+    owners: Vec<Owner>,
+    version: Version,
+}
+
+/// The part of an [`Entry`] that each update replaces.
+struct Version {
+    held: Held,
+    has_ledger_uid: bool,
+    hostnames: Vec<Arc<str>>,
+    /// Its Namespace, and the size that counts there.
+    namespace_bytes: Option<(String, usize)>,
+}
+
+/// The keys of loaded resources that the indexes don't have yet.
+#[derive(Default)]
+pub(super) struct Unindexed {
+    uids: Vec<(Owner, Order)>,
+    names: Vec<(Arc<str>, Order)>,
+    owners: Vec<((Owner, Order), ())>,
+}
+
+impl Entry {
+    pub fn new(order: Order, stored: &Arc<Stored>) -> Self {
+        let object = &stored.object;
+        Self {
+            kind: object.kind(),
+            order,
+            uid: owner(object.uid()),
+            name: object.name().into(),
+            owners: owners(object).collect(),
+            version: Version::new(stored),
+        }
+    }
+}
+
+impl Version {
+    fn new(stored: &Arc<Stored>) -> Self {
+        let object = &stored.object;
+        Self {
+            held: Held::new(stored),
+            has_ledger_uid: !ledger_uid(object).is_empty(),
+            hostnames: object.hostnames().iter().map(|hostname| hostname.as_str().into()).collect(),
+            namespace_bytes: team::namespace_of(object).map(|namespace| (namespace.to_owned(), stored.bytes())),
+        }
+    }
+}
+
+impl Unindexed {
+    pub fn len(&self) -> usize {
+        self.uids.len() + self.names.len() + self.owners.len()
+    }
 }
 
 /// An owner's uid as a number.
@@ -97,24 +156,53 @@ impl Table {
         self.owned.get(&owner).copied().unwrap_or_else(|| self.by_owner.keys_in(all_of(owner)).count())
     }
 
-    /// Adds a resource whose uid and name are free. If `known` is equal, they share their memory.
-    pub fn insert(&mut self, order: Order, stored: &Arc<Stored>, known: Option<&Held>) {
-        self.by_uid.insert(owner(stored.object.uid()), order);
-        self.by_name.insert(stored.object.name().into(), order);
-        self.note_owners(&stored.object, order);
+    /// Adds a resource whose uid and name are free.
+    pub fn insert(&mut self, entry: Entry) {
+        let Entry { order, uid, name, owners, version, .. } = entry;
+        self.by_uid.insert(uid, order);
+        self.by_name.insert(name, order);
+        self.note_owners(owners, order);
+        self.hold(order, version);
+    }
 
-        let held = Held::new(stored);
-        self.hold(order, stored, known.filter(|known| **known == held).cloned().unwrap_or(held));
+    /// Adds one of many resources. [`Self::index`] and [`Self::count_owners`] must follow. If `known` has it too, they share its memory.
+    pub fn load(&mut self, entry: Entry, known: &Self, unindexed: &mut Unindexed) {
+        let Entry { order, uid, name, owners, mut version, .. } = entry;
+        unindexed.uids.push((uid, order));
+        unindexed.names.push((name, order));
+        unindexed.owners.extend(owners.into_iter().map(|owner| ((owner, order), ())));
+
+        if let Some((_, same)) = known.at(&order).filter(|(_, held)| **held == version.held) {
+            version.held = same.clone();
+        }
+        self.hold(order, version);
+    }
+
+    /// Returns whether all uids and names were free.
+    pub fn index(&mut self, unindexed: Unindexed) -> bool {
+        // A resource can have a term twice.
+        self.by_owner.extend(unindexed.owners);
+        self.by_uid.extend(unindexed.uids) && self.by_name.extend(unindexed.names)
+    }
+
+    /// Counts the entries of all owners anew.
+    pub fn count_owners(&mut self) {
+        self.owned.clear();
+        let mut owners = self.by_owner.iter().map(|((owner, _), ())| *owner).peekable();
+        while let Some(owner) = owners.next() {
+            let count = 1 + std::iter::from_fn(|| owners.next_if_eq(&owner)).count();
+            self.owned.extend((count >= COUNTED_MIN).then_some((owner, count)));
+        }
     }
 
     /// Replaces `row`, which reads as `before`. The uid and the name must stay.
     pub fn replace(&mut self, row: &Row, before: &Stored, stored: &Arc<Stored>) {
         if !owners(&before.object).eq(owners(&stored.object)) {
             self.forget_owners(&before.object, row.order);
-            self.note_owners(&stored.object, row.order);
+            self.note_owners(owners(&stored.object).collect(), row.order);
         }
         self.release(row, before);
-        self.hold(row.order, stored, Held::new(stored));
+        self.hold(row.order, Version::new(stored));
     }
 
     /// Removes `row`, which reads as `stored`.
@@ -126,18 +214,16 @@ impl Table {
         self.release(row, stored);
     }
 
-    fn hold(&mut self, order: Order, stored: &Stored, held: Held) {
-        let footprint = held.footprint();
+    fn hold(&mut self, order: Order, version: Version) {
+        let footprint = version.held.footprint();
         self.written_bytes += footprint as u64;
         self.footprint += footprint;
-        self.ledger_uids += usize::from(!ledger_uid(&stored.object).is_empty());
-        self.by_order.insert(order, held);
+        self.ledger_uids += usize::from(version.has_ledger_uid);
+        self.by_order.insert(order, version.held);
 
-        for hostname in stored.object.hostnames() {
-            self.by_hostname.insert((hostname.as_str().into(), order));
-        }
-        if let Some(namespace) = team::namespace_of(&stored.object) {
-            *self.namespace_bytes.entry(namespace.to_owned()).or_default() += stored.bytes();
+        self.by_hostname.extend(version.hostnames.into_iter().map(|hostname| (hostname, order)));
+        if let Some((namespace, bytes)) = version.namespace_bytes {
+            *self.namespace_bytes.entry(namespace).or_default() += bytes;
         }
     }
 
@@ -149,7 +235,7 @@ impl Table {
         }
 
         let Some(namespace) = team::namespace_of(&stored.object) else { return };
-        if let Entry::Occupied(mut bytes) = self.namespace_bytes.entry(namespace.to_owned()) {
+        if let Occupied(mut bytes) = self.namespace_bytes.entry(namespace.to_owned()) {
             match bytes.get().saturating_sub(stored.bytes()) {
                 0 => drop(bytes.remove()),
                 left => *bytes.get_mut() = left,
@@ -157,12 +243,12 @@ impl Table {
         }
     }
 
-    fn note_owners(&mut self, object: &Object, order: Order) {
-        for owner in owners(object) {
+    fn note_owners(&mut self, owners: Vec<Owner>, order: Order) {
+        for owner in owners {
             if !self.by_owner.insert((owner, order), ()) {
                 continue;
             }
-            if let Entry::Occupied(mut owned) = self.owned.entry(owner) {
+            if let Occupied(mut owned) = self.owned.entry(owner) {
                 *owned.get_mut() += 1;
             } else if self.by_owner.keys_in(all_of(owner)).count() == COUNTED_MIN {
                 self.owned.insert(owner, COUNTED_MIN);
@@ -173,7 +259,7 @@ impl Table {
     fn forget_owners(&mut self, object: &Object, order: Order) {
         for owner in owners(object) {
             if self.by_owner.remove(&(owner, order))
-                && let Entry::Occupied(mut owned) = self.owned.entry(owner)
+                && let Occupied(mut owned) = self.owned.entry(owner)
             {
                 match *owned.get() {
                     COUNTED_MIN => drop(owned.remove()),

@@ -265,7 +265,14 @@ impl Usage {
     /// Adds at most [`BATCH_ROWS_MAX`] rows, from level 7 on. It closes at most one block of each table, so it never takes long.
     pub(super) fn add(&mut self, rows: &[Row]) {
         let Some(latest) = rows.iter().map(|row| row.labels.day).max() else { return };
-        rows.iter().for_each(|row| self.add_row(row.labels.clone(), &row.sums));
+        let admitted: Vec<_> = rows.iter().map(|row| self.admit(row.clone())).collect();
+        for table in [Table::Days, Table::UserDays, Table::ModelDays] {
+            self.open[table as usize].add_all(&admitted);
+        }
+        for row in admitted.into_iter().filter(|row| !row.labels.end_user.is_empty()) {
+            self.add_to_end_user(row.labels, &row.sums);
+        }
+
         let is_new_day = self.head.latest_days.last() != Some(&latest);
         let last_over = calendar::witness(&mut Arc::make_mut(&mut self.head).latest_days, latest);
         if let Some(block) = self.legacy.close() {
@@ -292,18 +299,19 @@ impl Usage {
         }
     }
 
-    /// The monthly tables decide which names are kept, so that a month and its days agree.
-    fn add_row(&mut self, mut labels: Labels, sums: &Sums) {
-        let [months, days, user_days, model_days, end_user_months, end_user_days] = &mut self.open;
-        if !months.add_within(&labels, sums, MODEL_ROWS_MAX, self.limits) {
-            OTHER.clone_into(&mut labels.model);
-            months.add(&labels, sums);
+    /// Adds a row to its month, and returns it as it was added. The monthly tables decide which names are kept, so that a month and
+    /// its days agree.
+    fn admit(&mut self, mut row: Row) -> Row {
+        let months = &mut self.open[Table::Months as usize];
+        if !months.add_within(&row.labels, &row.sums, MODEL_ROWS_MAX, self.limits) {
+            OTHER.clone_into(&mut row.labels.model);
+            months.add(&row.labels, &row.sums);
         }
-        [days, user_days, model_days].into_iter().for_each(|open| open.add(&labels, sums));
-        if labels.end_user.is_empty() {
-            return;
-        }
+        row
+    }
 
+    fn add_to_end_user(&mut self, mut labels: Labels, sums: &Sums) {
+        let [.., end_user_months, end_user_days] = &mut self.open;
         let quota = self.limits.end_user_rows();
         if !end_user_months.add_within(&labels, sums, quota / 2, self.limits) {
             let model = std::mem::replace(&mut labels.model, OTHER.to_owned());
@@ -343,6 +351,12 @@ impl Usage {
     pub(super) fn restore_open(&mut self, block: &Block) -> Result<(), String> {
         let open = self.open.get_mut(block.table as usize).ok_or("a table of usage is unknown to this program")?;
         open.restore(block).map_err(|error| error.to_string())
+    }
+
+    /// Adds the open rows that were restored into another value.
+    pub(super) fn append_open(&mut self, later: Self) -> Result<(), String> {
+        let mut tables = self.open.iter_mut().zip(later.open);
+        tables.try_for_each(|(open, later)| open.append(&later)).map_err(|error| error.to_string())
     }
 
     pub(super) fn restore_closed(&mut self, block: Block) -> Arc<Handle> {

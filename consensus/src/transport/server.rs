@@ -16,6 +16,7 @@ use super::{Method, Parts, wire};
 use crate::{
     command::Command,
     error::Error,
+    log_store::disk::Disk,
     machine,
     raft::{Proposal, SnapshotMeta, Vote},
     replica::Replica,
@@ -165,15 +166,18 @@ impl Replica {
         let _alone = self.inner.receiving.lock().await;
         tracing::info!("this node is too far behind for the leader's log, and receives a snapshot");
         let directory = self.inner.directory.lock().path().to_owned();
-        let (meta, state) = match machine::is_simulated() {
+        let (meta, snapshot) = match machine::is_simulated() {
             true => {
                 let bytes = collect(request, usize::MAX).await?;
-                snapshot::read_from(Path::new(ARRIVING), bytes.reader(), &self.state())?
+                let (meta, state) = snapshot::read_from(Path::new(ARRIVING), bytes.reader(), &self.state())?;
+                (meta, state.into())
             }
-            false => read_snapshot(request, self.state(), directory).await?,
+            false => read_snapshot(request, self.state(), self.inner.disk.clone(), directory).await?,
         };
-        self.check_snapshot(meta.last_log_id, &state)?;
-        let installed = self.inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: state.into() }).await;
+        if let snapshot::SnapshotData::State(state) | snapshot::SnapshotData::Received(state, _) = &snapshot {
+            self.check_snapshot(meta.last_log_id, state)?;
+        }
+        let installed = self.inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         let response = installed.map_err(|error| self.stopped(error.to_string()))?;
         Ok(wire::only_vote(&response.vote))
     }
@@ -183,11 +187,12 @@ impl Replica {
 async fn read_snapshot(
     mut request: Parts,
     known: Arc<State>,
+    disk: Disk,
     directory: PathBuf,
-) -> Result<(SnapshotMeta, State), Error> {
+) -> Result<(SnapshotMeta, snapshot::SnapshotData), Error> {
     let (sender, receiver) = mpsc::channel::<Result<Bytes, String>>(4);
     let reading = spawn_blocking(move || {
-        snapshot::receive(Path::new(ARRIVING), Pipe { receiver, part: Bytes::new() }, &known, &directory)
+        snapshot::receive(Path::new(ARRIVING), Pipe { receiver, part: Bytes::new() }, &known, &disk, &directory)
     });
     while let Some(part) = request.next().await {
         if sender.send(part).await.is_err() {

@@ -53,6 +53,18 @@ impl Idle {
         self.ends.get_min().copied()
     }
 
+    pub fn last_id(&self) -> Option<CounterDigest> {
+        self.pages.get_max()?.1.entries().last().map(|entry| *entry.id)
+    }
+
+    /// All ids of `later` must follow these.
+    pub fn append(&mut self, later: &Self) {
+        for page in later.pages.values() {
+            self.pages.extend(page.entry_at(0).map(|first| (*first.id, Arc::clone(page))));
+        }
+        self.ends.extend(later.ends.iter().copied());
+    }
+
     pub fn remove(&mut self, id: &CounterDigest) -> Option<Account> {
         let (key, page) = self.pages.get_prev(id)?;
         let entry = page.entries().find(|entry| entry.id == id)?;

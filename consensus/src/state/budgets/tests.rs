@@ -40,8 +40,7 @@ impl Log {
         apply(&mut self.state, 0, &command);
         let once = self.state.hash();
         apply(&mut self.state, 0, &command);
-        let mut restored = State::default();
-        self.state.records().for_each(|record| restored.restore(record).unwrap());
+        let restored = State::of_records(0, self.state.records());
         assert_eq!(restored.hash(), once);
         assert_eq!(
             (&restored.budgets.recalled, &restored.budgets.ends),

@@ -200,13 +200,13 @@ fn a_lease_is_of_the_start_that_asked_for_it() {
     };
     assert_eq!(of_now(&restored(&log.state)), [5]);
     // A snapshot of a version that didn't note it: nobody spends what was given so far.
-    let mut older = State::default();
-    for mut record in log.state.records() {
+    let records = log.state.records().map(|mut record| {
         if let form::Content::Limits(limits) = &mut record {
             limits.askers.iter_mut().for_each(|asker| asker.former = None);
         }
-        older.restore(record).unwrap();
-    }
+        record
+    });
+    let older = State::of_records(0, records);
     assert!(of_now(&older).is_empty());
 }
 
@@ -354,12 +354,7 @@ fn random(seed: &mut u64) -> u64 {
 }
 
 fn restored(state: &State) -> State {
-    let mut copy = State::default();
-    copy.advance(state.index());
-    for record in state.records() {
-        copy.restore(record).unwrap();
-    }
-    copy
+    State::of_records(state.index(), state.records())
 }
 
 #[test]

@@ -168,12 +168,19 @@ impl Block {
     }
 
     pub(super) fn decode(&self, mut visit: impl FnMut(&Labels, &Sums)) -> io::Result<()> {
+        self.decode_mut(|labels, sums| visit(labels, sums))
+    }
+
+    /// The same for a visitor that changes the labels, which spares it a copy of each.
+    pub(super) fn decode_mut(&self, mut visit: impl FnMut(&mut Labels, &Sums)) -> io::Result<()> {
         let data = Data::decode(&*self.data).map_err(|_| damaged())?;
         let (mut numbers, mut uids) = (data.numbers.iter().copied(), data.uids.iter());
-        let (mut labels, mut sums) = (Labels { day: self.day, ..Labels::default() }, Sums::default());
+        let mut labels = Labels::default();
+        let mut sums = Sums::default();
         // Few bytes could otherwise repeat a long name without end.
         let mut bytes_left = ROW_BYTES_MAX + COMMAND_BYTES_MAX;
         let read = (0..self.rows).try_for_each(|_| {
+            labels.day = self.day;
             for amount in amounts(&mut sums) {
                 *amount = numbers.next()?;
             }
@@ -191,7 +198,7 @@ impl Block {
                 }
                 bytes_left = bytes_left.checked_sub(uid.len())?;
             }
-            visit(&labels, &sums);
+            visit(&mut labels, &sums);
             Some(())
         });
         read.filter(|()| numbers.next().is_none()).ok_or_else(damaged)

@@ -16,7 +16,9 @@ use super::{
 
 const ENCODED: &str = "a key is made of encoded labels";
 
-fn key_of(mut labels: Labels) -> Key {
+/// It uses `labels` up.
+fn key_of(table: Table, labels: &mut Labels) -> Key {
+    table.project(labels);
     let [model, provider, end_user] = [&mut labels.model, &mut labels.provider, &mut labels.end_user].map(take);
     let call = Labels { model, provider, end_user, ..Labels::default() }.encode_to_vec().into();
     Key { day: take(&mut labels.day), caller: labels.encode_to_vec().into(), call }
@@ -53,18 +55,38 @@ impl OpenRows {
 
     /// Adds to the row of these labels, if they have one or [may get one](Quotas::admits). Returns whether it did.
     pub fn add_within(&mut self, labels: &Labels, sums: &Sums, quota: usize, limits: Limits) -> bool {
-        let admits = |quotas: &Quotas, table: Table| quotas.admits(&table.project(labels), quota, limits.month_rows());
-        self.merge(&[(key_of(self.table.project(labels)), *sums)], &admits)
+        let admits = |quotas: &Quotas, table: Table| {
+            let mut kept = labels.clone();
+            table.project(&mut kept);
+            quotas.admits(&kept, quota, limits.month_rows())
+        };
+        self.merge(&[(key_of(self.table, &mut labels.clone()), *sums)], &admits)
     }
 
     pub fn add(&mut self, labels: &Labels, sums: &Sums) {
-        self.merge(&[(key_of(self.table.project(labels)), *sums)], &|_, _| true);
+        self.merge(&[(key_of(self.table, &mut labels.clone()), *sums)], &|_, _| true);
+    }
+
+    /// The same for many, which rewrites each page once.
+    pub fn add_all(&mut self, rows: &[Row]) {
+        let mut rows: Vec<_> = rows.iter().map(|row| (key_of(self.table, &mut row.labels.clone()), row.sums)).collect();
+        rows.sort_by(|(one, _), (other, _)| one.cmp(other));
+        self.merge(&rows, &|_, _| true);
     }
 
     pub fn restore(&mut self, block: &Block) -> io::Result<()> {
         let mut rows = Vec::new();
-        block.decode(|labels, sums| rows.push((key_of(self.table.project(labels)), *sums)))?;
+        block.decode_mut(|labels, sums| rows.push((key_of(self.table, labels), *sums)))?;
         self.merge(&rows, &|_, _| true);
+        Ok(())
+    }
+
+    /// Adds other rows of its table. That takes little time if they follow these, as they do in a snapshot.
+    pub fn append(&mut self, later: &Self) -> io::Result<()> {
+        if !self.rows.append(&later.rows) {
+            return later.blocks().try_for_each(|block| self.restore(&block));
+        }
+        self.quotas.add(&later.quotas);
         Ok(())
     }
 

@@ -214,6 +214,18 @@ impl<V: Message + Default> Pages<V> {
         }
     }
 
+    /// Adds the entries of another map, but only if all follow these. Returns whether they do.
+    pub fn append(&mut self, later: &Self) -> bool {
+        if let Some(((_, last), (first, _))) = self.pages.get_max().zip(later.pages.get_min())
+            && last.unpack::<V>().encoded().any(|(key, _)| key >= first.borrowed())
+        {
+            return false;
+        }
+        self.pages.extend(later.pages.clone());
+        self.len += later.len;
+        true
+    }
+
     /// The first key of the next page.
     fn first_after(&self, key: &Key) -> Option<&Key> {
         self.pages.range::<_, Key>((Bound::Excluded(key), Bound::Unbounded)).next().map(|(first, _)| &**first)

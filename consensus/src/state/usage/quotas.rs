@@ -50,8 +50,20 @@ impl Quotas {
         for (labels, rows) in changes {
             callers(&labels).into_iter().for_each(|caller| *by_caller.entry(caller).or_default() += rows);
         }
+        self.change(&Vec::from_iter(by_caller));
+    }
 
-        self.callers.edit(&Vec::from_iter(by_caller), |caller, old, rows| {
+    /// Adds the counts of other rows.
+    pub fn add(&mut self, other: &Self) {
+        let mut changes = Vec::new();
+        for page in other.callers.of_days(0, u32::MAX) {
+            changes.extend(page.entries().map(|(caller, rows)| (caller.owned(), rows.cast_signed())));
+        }
+        self.change(&changes);
+    }
+
+    fn change(&mut self, changes: &[(Key, i64)]) {
+        self.callers.edit(changes, |caller, old, rows| {
             let new = old.unwrap_or(0).saturating_add_signed(*rows);
             let is_user = caller.call.is_empty();
             if is_user {

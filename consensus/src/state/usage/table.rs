@@ -39,21 +39,19 @@ impl Table {
         if self.is_monthly() { *month_of(day).end() } else { day }
     }
 
-    /// What this table keeps of a row's labels.
-    pub fn project(self, labels: &Labels) -> Labels {
-        let mut kept = labels.clone();
+    /// Removes from a row's labels what this table doesn't keep.
+    pub fn project(self, labels: &mut Labels) {
         match self {
-            Self::Months | Self::Days if !kept.end_user.is_empty() => OTHER.clone_into(&mut kept.end_user),
-            Self::UserDays => (kept.model, kept.provider, kept.end_user) = Default::default(),
+            Self::Months | Self::Days if !labels.end_user.is_empty() => OTHER.clone_into(&mut labels.end_user),
+            Self::UserDays => (labels.model, labels.provider, labels.end_user) = Default::default(),
             Self::ModelDays => {
-                (kept.user, kept.groups, kept.key, kept.payer, kept.end_user) = Default::default();
-                kept.clear_uids();
+                (labels.user, labels.groups, labels.key, labels.payer, labels.end_user) = Default::default();
+                labels.clear_uids();
             }
             _ => {}
         }
         if self.is_monthly() {
-            kept.day = *month_of(kept.day).start();
+            labels.day = *month_of(labels.day).start();
         }
-        kept
     }
 }

@@ -18,9 +18,7 @@ fn send(state: &mut State, rows: impl IntoIterator<Item = Row>) {
     apply(state, sequence, &command);
     let once = state.hash();
     apply(state, sequence, &command);
-    let mut restored = State::default();
-    restored.advance(sequence);
-    state.records().for_each(|record| restored.restore(record).unwrap());
+    let restored = State::of_records(sequence, state.records());
     assert_eq!(restored.hash(), once);
     *state = restored;
 }
