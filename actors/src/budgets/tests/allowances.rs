@@ -222,3 +222,23 @@ fn a_full_cache_evicts_and_forgives_nothing() {
     assert!(matches!(cluster.reserve(0, "0", 1), Err(Refused::Exceeded { left: 0, .. })));
     assert_eq!(cluster.used(), 20 * LIMIT);
 }
+
+/// Each node may have one request waiting to be applied. With entries of a megabyte, the views of busy nodes aged until calls were refused.
+#[test]
+fn a_flood_of_rare_callers_is_reported_in_entries_of_a_moderate_size() {
+    const CALLERS: u64 = 2_500;
+    let mut cluster = Fixture::new();
+    let holds: Vec<_> = (0..CALLERS).map(|number| cluster.advance(0, &number.to_string(), 1).unwrap()).collect();
+    for (number, hold) in holds.into_iter().enumerate() {
+        let names = Names { user: &number.to_string(), ..Names::default() };
+        let call = cluster.nodes[0].0.usage().begin(names, Sums::default(), std::iter::empty());
+        call.settle(Sums { requests: 1, ..Sums::default() }, [(hold, 1)].into_iter());
+    }
+    cluster.run(15);
+
+    let rows = cluster.requests.iter().map(|request| request.rows.len());
+    let reports = cluster.requests.iter().map(|request| request.reports.len());
+    assert_eq!([cluster.used(), rows.clone().sum::<usize>() as u64], [CALLERS; 2]);
+    let largest = [rows.max().unwrap(), reports.max().unwrap()];
+    assert!(largest[0] <= 768 && largest[1] <= 1_536, "{largest:?}");
+}
