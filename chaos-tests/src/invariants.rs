@@ -20,6 +20,7 @@ pub mod log_time;
 pub mod logged_in_once;
 pub mod one_effect;
 pub mod one_leadership;
+pub mod partial;
 pub mod queued;
 pub mod register;
 pub mod replaced;

@@ -9,6 +9,7 @@ pub(crate) mod load;
 pub(crate) mod models;
 pub(crate) mod network;
 pub(crate) mod nodes;
+mod partial;
 mod pebble;
 pub(crate) mod relay;
 pub(crate) mod servers;
@@ -78,6 +79,15 @@ pub struct Options {
     /// With --slots: `viewAgeMax` is an hour, so a node that is cut off grants its own part of them
     #[arg(long, requires = "slots")]
     parts: bool,
+    /// Partial failures, such as a one-way link or a flipped bit: each stays in place for 90 seconds, in a cluster of its own
+    #[arg(long, conflicts_with_all = ["seed", "other_binary", "upgrade_from", "all", "agents", "slots", "loopback", "regions"])]
+    partial: bool,
+    /// With --partial: only this fault, which can be repeated. `none` injects nothing for --minutes
+    #[arg(long = "fault", value_name = "NAME", requires = "partial")]
+    faults: Vec<String>,
+    /// With --partial: how many clusters run side by side
+    #[arg(long, default_value_t = 12, requires = "partial", value_parser = clap::value_parser!(u8).range(1..=64))]
+    jobs: u8,
     /// All nodes on loopback, without namespaces: the network isn't cut
     #[arg(long)]
     loopback: bool,
@@ -104,25 +114,34 @@ fn minutes(text: &str) -> Result<f64, String> {
 /// If the run itself can't be made.
 pub fn run(options: &Options) -> Result<ExitCode> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok(); // it is there already, if not
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let directory = std::env::temp_dir().join(format!("octelium-chaos-{}", std::process::id()));
     // Namespaces and disks have fixed names: a second run would take away those of the first.
     let lock = fs::File::create(std::env::temp_dir().join("octelium-chaos.lock"))?;
     if lock.try_lock().is_err() {
         bail!("another run is going on: wait until it has ended");
     }
+    match options.partial {
+        true => partial::run(options, &directory),
+        false => until_interrupted(&directory, run_here(options, &directory)),
+    }
+}
+
+/// Does the work on this thread, unless a signal ends it first.
+fn until_interrupted<T>(directory: &Path, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let work = Box::pin(work);
     runtime.block_on(async {
         let mut terminated = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
         // Whatever was made but files is taken away when the run is dropped.
         tokio::select! {
-            done = run_here(options, &directory) => done,
+            done = work => done,
             _ = tokio::signal::ctrl_c() => bail!("interrupted; what there is of logs is in {}", directory.display()),
             _ = terminated.recv() => bail!("told to stop; what there is of logs is in {}", directory.display()),
         }
     })
 }
 
-async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
+fn node_program(options: &Options) -> Result<PathBuf> {
     let program = match &options.node_binary {
         Some(program) => program.clone(),
         None => std::env::current_exe()?.with_file_name("octelium-node"),
@@ -133,6 +152,11 @@ async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
             program.display()
         );
     }
+    Ok(program)
+}
+
+async fn run_here(options: &Options, directory: &Path) -> Result<ExitCode> {
+    let program = node_program(options)?;
     let programs = options.other_binary.iter().chain(&options.upgrade_from).chain([&program]);
     let programs = programs.map(|program| program.canonicalize().with_context(|| program.display().to_string()));
     let programs = programs.collect::<Result<Vec<_>>>()?;

@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use hyper_util::rt::TokioIo;
 use octelium_api::{
+    Object,
     auth::AuthenticateWithAuthenticationTokenRequest,
     clients::octelium::{
         api::main::{
@@ -341,9 +342,17 @@ impl Api {
         let documents = manifest::parse("chaos.yaml", text, &manifest::Limits::default());
         let documents = documents
             .map_err(|errors| anyhow!("{}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")))?;
-        let changes = documents.into_iter().map(|document| Change {
-            kind: document.object.kind().name().to_owned(),
-            change: Some(change::Change::Put(document.object.encode())),
+        self.put(documents.into_iter().map(|document| document.object).collect()).await
+    }
+
+    /// Creates or replaces objects in one change.
+    ///
+    /// # Errors
+    /// The node's refusal.
+    pub async fn put(&self, objects: Vec<Object>) -> Result<u64> {
+        let changes = objects.into_iter().map(|object| Change {
+            kind: object.kind().name().to_owned(),
+            change: Some(change::Change::Put(object.encode())),
             ..Change::default()
         });
         let request = ApplyRequest { changes: changes.collect(), ..ApplyRequest::default() };

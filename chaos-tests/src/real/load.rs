@@ -121,6 +121,11 @@ impl World {
         *self.access.lock() = (token, self.history.now());
     }
 
+    /// The token that the administrator's calls show.
+    pub fn access_token(&self) -> String {
+        self.access.lock().0.clone()
+    }
+
     /// The administrator at a node.
     ///
     /// # Errors
@@ -190,7 +195,7 @@ impl World {
         api.generate_token(&format!("visitor-{number}-key")).await
     }
 
-    fn http(&self, node: usize) -> SocketAddr {
+    pub fn http(&self, node: usize) -> SocketAddr {
         (self.addresses[node], HTTP).into()
     }
 

@@ -46,6 +46,10 @@ pub struct Nodes {
     /// Whether the upgrade is from a release before 0.4.0, which promises less about budgets and first log-ins.
     pub is_old_excused: bool,
     pub view_age_max: Duration,
+    /// Whether nodes keep the default timers instead of those for a short run, and a lone node has no cluster port.
+    pub has_defaults: bool,
+    /// Whether the nodes know each other by [`name`].
+    pub has_names: bool,
     /// More of them for each start.
     pub arguments: Vec<String>,
     directory: PathBuf,
@@ -76,6 +80,8 @@ impl Nodes {
             upgraded: None,
             is_old_excused: false,
             view_age_max: VIEW_AGE_MAX,
+            has_defaults: false,
+            has_names: false,
             arguments,
             directory,
             processes,
@@ -94,12 +100,35 @@ impl Nodes {
         self.processes.len()
     }
 
+    /// Makes room for one more node, for which the network must have a place. Returns its number.
+    pub fn add(&mut self) -> usize {
+        self.processes.push(None);
+        self.starts.push(0);
+        self.len() - 1
+    }
+
+    /// Where the other nodes reach a node.
+    pub fn cluster_address(&self, node: usize) -> String {
+        match self.far.get(node) {
+            Some(far) => far.to_string(),
+            None if self.has_names => format!("{}:{CLUSTER}", name(node)),
+            None => format!("{}:{CLUSTER}", self.network.address(node)),
+        }
+    }
+
     pub fn data(&self, node: usize) -> PathBuf {
         self.directory.join(format!("node-{node}"))
     }
 
     fn log(&self, node: usize) -> PathBuf {
         self.directory.join(format!("node-{node}.log"))
+    }
+
+    /// The error with which a node has ended, or else the last line of its log.
+    pub fn last_error(&self, node: usize) -> String {
+        let text = fs::read_to_string(self.log(node)).unwrap_or_default();
+        let last_line = || text.lines().last().unwrap_or_default();
+        text.rsplit_once("octelium-node: ").map_or_else(last_line, |(_, error)| error.trim()).to_owned()
     }
 
     /// Gives a node that has none yet a small disk of its own.
@@ -160,15 +189,18 @@ impl Nodes {
         self.starts[node] += 1;
         let mut command = self.network.command(node, self.program(node));
         command
-            .args(["start", "--domain", DOMAIN, "--workers", "1", "--drain-timeout", "2s", "--access-log", "off"])
+            .args(["start", "--domain", DOMAIN, "--workers", "1"])
             .args(["--data-dir", &self.data(node).to_string_lossy()])
             .args(["--listen", &format!("http://{address}:{HTTP},https://{address}:{HTTPS}")])
-            .args(["--cluster-listen", &format!("{address}:{CLUSTER}")])
             .args(["--metrics-listen", &format!("{address}:{METRICS}")])
-            .args(["--voter-grace", "20s", "--view-age-max", &format!("{}s", self.view_age_max.as_secs())])
             .args(&self.arguments);
-        if let Some(far) = self.far.get(node) {
-            command.args(["--cluster-address", &far.to_string()]);
+        if !self.has_defaults {
+            command.args(["--drain-timeout", "2s", "--access-log", "off", "--voter-grace", "20s"]);
+            command.args(["--view-age-max", &format!("{}s", self.view_age_max.as_secs())]);
+        }
+        if !self.has_defaults || self.len() > 1 {
+            command.args(["--cluster-listen", &format!("{address}:{CLUSTER}")]);
+            command.args(["--cluster-address", &self.cluster_address(node)]);
         }
         if let Some(invitation) = join {
             command.args(["--join", invitation]);
@@ -205,11 +237,18 @@ impl Nodes {
     /// # Errors
     /// If the first node makes none.
     pub async fn invitation(&self) -> Result<String> {
-        let mut command = self.network.command(0, self.program(0));
-        command.args(["token", "create", "--ttl", "10m", "--data-dir", &self.data(0).to_string_lossy()]);
-        let output = command.output().await?;
+        self.administer(0, &["token", "create", "--ttl", "10m"]).await
+    }
+
+    /// Runs a command of `octelium-node` at a running node, and returns what it prints.
+    ///
+    /// # Errors
+    /// If it fails, with what it said.
+    pub async fn administer(&self, node: usize, arguments: &[&str]) -> Result<String> {
+        let mut command = self.network.command(node, self.program(node));
+        let output = command.args(arguments).arg("--data-dir").arg(self.data(node)).kill_on_drop(true).output().await?;
         if !output.status.success() {
-            bail!("token create: {}", String::from_utf8_lossy(&output.stderr));
+            bail!("{}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
         }
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
@@ -352,6 +391,11 @@ impl Drop for Nodes {
             unmount(path);
         }
     }
+}
+
+/// A node's name in DNS.
+pub fn name(node: usize) -> String {
+    format!("node-{node}.cluster.test")
 }
 
 /// Takes away disks that a run left behind that was killed.

@@ -15,6 +15,7 @@ mod log_time;
 mod logged_in_once;
 mod one_effect;
 mod one_leadership;
+mod partial;
 mod queued;
 mod register;
 mod replaced;
