@@ -16,6 +16,10 @@ pub const SMALL_BYTES: usize = FULL_BYTES / 2;
 /// No frame has more, even with the longest record that the queue takes.
 pub const BYTES_MAX: usize = 20 << 20;
 const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// The longest header of a frame, with that of its first block.
+const HEADER_BYTES_MAX: usize = 21;
+/// The bit of a frame's fifth byte that announces a checksum.
+const HAS_CHECKSUM: u8 = 0b100;
 /// Level 6 saves only 8 % of varied records, and takes several times as long.
 pub const LEVEL: i32 = 1;
 
@@ -45,6 +49,25 @@ impl Reader {
     pub fn first_frame<'d>(&mut self, data: &'d [u8]) -> Option<(&'d [u8], &[u8])> {
         let frame = data.get(..find_frame_compressed_size(data).ok()?)?;
         Some((frame, self.lines(frame)?))
+    }
+
+    /// Whether a crash can have left this at the end of a file: the start of a frame, and zeros where nothing was written.
+    fn is_torn(&mut self, tail: &[u8]) -> bool {
+        let written = &tail[..tail.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
+        if !written.starts_with(&MAGIC) {
+            return MAGIC.starts_with(written);
+        }
+
+        // A flipped bit in a length makes a whole frame look like the start of a longer one. Flipped back, its checksum matches.
+        let mut restored = tail.to_vec();
+        for bit in 8 * MAGIC.len()..8 * tail.len().min(HEADER_BYTES_MAX) {
+            restored[bit / 8] ^= 1 << (bit % 8);
+            if restored[MAGIC.len()] & HAS_CHECKSUM != 0 && self.first_frame(&restored).is_some() {
+                return false;
+            }
+            restored[bit / 8] = tail[bit / 8];
+        }
+        true
     }
 }
 
@@ -78,7 +101,7 @@ impl Rewritten {
             let Some((frame, lines)) = frame.and_then(|frame| Some((frame, reader.lines(frame)?))) else {
                 let next = memchr::memmem::find(&data[1..], &MAGIC).map(|at| at + 1);
                 let skipped = next.unwrap_or(data.len());
-                out.is_damaged |= frame.is_some() || next.is_some();
+                out.is_damaged |= frame.is_some() || next.is_some() || !reader.is_torn(data);
                 out.skipped_bytes += skipped;
                 data = &data[skipped..];
                 continue;

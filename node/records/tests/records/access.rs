@@ -346,6 +346,36 @@ fn a_torn_file_or_damaged_frame_loses_only_itself() {
 }
 
 #[test]
+fn any_flipped_bit_in_the_last_frame_is_damage_and_any_cut_is_a_torn_write() {
+    let directory = tempdir().unwrap();
+    let store = open(directory.path());
+    add(&store, USERS, 0, START);
+    store.flush();
+    let file = files(directory.path(), "zst").remove(0);
+    let last_frame = fs::read(&file).unwrap().len();
+    add(&store, USERS, 1, START);
+    store.flush();
+    let whole = fs::read(&file).unwrap();
+
+    let outcome = |bytes: &[u8]| {
+        files(directory.path(), "index").iter().for_each(|index| fs::remove_file(index).unwrap());
+        fs::write(&file, bytes).unwrap();
+        let store = open(directory.path());
+        (find(&store, &[]).len(), kinds(store.gaps()))
+    };
+    for bit in 0..8 * 12 {
+        let mut flipped = whole.clone();
+        flipped[last_frame + bit / 8] ^= 1 << (bit % 8);
+        let (records, gaps) = outcome(&flipped);
+        // The format ignores one bit.
+        assert!(gaps == [(Data::Records, Cause::Damage)] || records == 2, "bit {bit}");
+    }
+    for end in (last_frame + 1..last_frame + 12).chain(whole.len() - 5..whole.len()) {
+        assert_eq!(outcome(&whole[..end]), (1, vec![]), "{end} bytes");
+    }
+}
+
+#[test]
 fn a_lost_or_damaged_index_is_rebuilt_and_unknown_versions_are_left_alone() {
     let directory = tempdir().unwrap();
     let store = open(directory.path());
