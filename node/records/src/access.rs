@@ -7,10 +7,12 @@
 //! Each `share` has its own files, one for each hour or more, which consist of zstd `frames` of JSON lines. A `segment` is
 //! such a file with its `index`, which tells the frames that have a line's `terms`. `search` merges them by time.
 //! Recorded headers and `bodies` are sealed within their lines. Many teams share a `pool` of files.
+//! A `chain` of digests shows tampering.
 //!
 //! One thread writes and another maintains, so that closing or repairing a file holds up no record.
 
 mod bodies;
+mod chain;
 mod frames;
 mod handover;
 mod index;
@@ -40,8 +42,9 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use self::{maintenance::Maintenance, name::Name, queue::Queue, segment::Segment, writer::Writer};
+use self::{chain::Chain, maintenance::Maintenance, name::Name, queue::Queue, segment::Segment, writer::Writer};
 pub use self::{
+    chain::{Anchor, Fault, Finding, OpenFiles, Report, Tally},
     outlook::Outlook,
     queue::QUEUE_BYTES_MAX,
     search::{Order, Query, Searched},
@@ -173,6 +176,8 @@ pub struct Store {
     maintenance: Mutex<Maintenance>,
     writer: Mutex<Writer>,
     segments: Mutex<BTreeMap<Name, Arc<Segment>>>,
+    /// It is locked after those, and never together with a segment.
+    chain: Mutex<Chain>,
     /// See [`Coverage::evicted`].
     evicted: Mutex<BTreeMap<Share, i64>>,
     now: Mutex<Option<Now>>,
@@ -215,6 +220,7 @@ impl Store {
             maintenance: Mutex::default(),
             writer: Mutex::default(),
             segments: Mutex::default(),
+            chain: Mutex::default(),
             evicted: Mutex::default(),
             now: Mutex::default(),
             indexed: Flag::default(),
@@ -396,6 +402,12 @@ impl Store {
     fn segment(&self, file: &str) -> io::Result<Arc<Segment>> {
         let found = Name::parse(file).and_then(|(name, _)| self.segments.lock().get(&name).cloned());
         Ok(found.ok_or(io::ErrorKind::NotFound)?)
+    }
+
+    /// Records from before this time have expired.
+    fn kept_from(&self) -> i64 {
+        let keep = i64::try_from(self.settings.keep.as_nanos()).unwrap_or(i64::MAX);
+        self.now.lock().map_or(i64::MIN, |now| now.wall.min(now.counted).saturating_sub(keep))
     }
 
     /// Oldest first.

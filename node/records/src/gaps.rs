@@ -75,6 +75,8 @@ pub enum Cause {
     Key = 8,
     /// Another node had it, and was removed without handing it over.
     Removal = 9,
+    /// It may be false, since its file doesn't match the chain of digests.
+    Tampering = 10,
 }
 
 impl Cause {

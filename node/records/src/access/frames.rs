@@ -71,6 +71,15 @@ impl Reader {
     }
 }
 
+/// Whether a file has nothing but whole frames.
+pub fn are_readable(mut data: &[u8]) -> bool {
+    let mut reader = Reader::default();
+    while let Some((frame, _)) = reader.first_frame(data) {
+        data = &data[frame.len()..];
+    }
+    data.is_empty()
+}
+
 /// The index of a file as it is; `None` if more than its last frame is unreadable.
 pub fn index(mut data: &[u8]) -> Option<Builder> {
     let mut reader = Reader::default();

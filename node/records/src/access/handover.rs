@@ -1,6 +1,7 @@
 //! Moves closed files between nodes. A file keeps its name, and so its age and its owner.
 //!
-//! It travels with its bodies opened, since each node has its own data keys. A last byte tells whether the archive has it.
+//! It travels with its bodies opened, since each node has its own data keys. The lowest bit of a last byte tells whether the archive
+//! has it, and the others have its [`Provenance`]. Release 0.6.0 gets none of those, since no node beside it has a chain.
 
 use std::{
     io,
@@ -10,6 +11,7 @@ use std::{
 
 use super::{
     Store,
+    chain::{Deletion, Digest, Provenance},
     frames::Rewritten,
     name::{DATA, HEIR, INDEX, Name, UPLOADED},
     segment::{self, Segment, Stage},
@@ -50,9 +52,12 @@ impl Movable for Store {
 
     fn export(&self, name: &str) -> io::Result<Vec<u8>> {
         let segment = self.segment(name)?;
+        self.verify_file(name)?;
+        let provenance = self.with_ledger(|ledger| ledger.provenance(segment.name)).unwrap_or_default();
+
         let mut exported = self.read_opened(&segment)?;
         exported.reserve_exact(1);
-        exported.push(segment.state.lock().is_uploaded.into());
+        exported.push(u8::from(segment.state.lock().is_uploaded) | provenance.to_bits() << 1);
         *self.exported_at.lock() = Some(Instant::now());
         Ok(exported)
     }
@@ -61,6 +66,7 @@ impl Movable for Store {
         let _turn = self.maintenance.lock();
         let segment = self.segment(name)?;
         self.moved_until.fetch_max(segment.state.lock().summary.last, Relaxed);
+        self.link_deletion([&segment].into_iter(), Deletion::HandedOver);
         self.delete(&segment)
     }
 
@@ -74,7 +80,7 @@ impl Movable for Store {
 
     fn adopt(&self, file: &str, exported: &[u8]) -> io::Result<()> {
         let (name, _) = Name::parse(file).ok_or(io::ErrorKind::InvalidInput)?;
-        let (is_uploaded, opened) = exported.split_last().ok_or(io::ErrorKind::InvalidData)?;
+        let (flags, opened) = exported.split_last().ok_or(io::ErrorKind::InvalidData)?;
         self.settings.reserve.check(&self.settings.directory, opened.len() as u64)?;
         let sealed = self.seal_file(name.share, opened)?;
 
@@ -83,7 +89,12 @@ impl Movable for Store {
         if segment.path(DATA).try_exists()? {
             return if self.has_adopted(file) { Ok(()) } else { Err(io::ErrorKind::AlreadyExists.into()) };
         }
-        write_closed(&segment, sealed, *is_uploaded != 0).or_else(|error| segment.delete().and(Err(error)))?;
+
+        let contents = Digest::of(&sealed.data);
+        let summary = sealed.index.summary;
+        self.with_ledger(|ledger| ledger.expect_adoption(name, Provenance::from_bits(flags >> 1), contents.clone()));
+        let index = write_closed(&segment, sealed, flags & 1 != 0).or_else(|error| segment.delete().and(Err(error)))?;
+        self.with_ledger(|ledger| ledger.close(name, contents, index, summary));
         self.segments.lock().insert(name, Arc::new(segment));
         Ok(())
     }
@@ -111,8 +122,8 @@ impl Movable for Store {
     }
 }
 
-/// The records come last. Without them, the next start deletes the rest.
-fn write_closed(segment: &Segment, mut file: Rewritten, is_uploaded: bool) -> io::Result<()> {
+/// The records come last. Without them, the next start deletes the rest. Returns the digest of the index.
+fn write_closed(segment: &Segment, mut file: Rewritten, is_uploaded: bool) -> io::Result<Digest> {
     let index = file.index.encode();
     versioned::replace(&segment.path(INDEX), &index)?;
     if is_uploaded {
@@ -125,5 +136,5 @@ fn write_closed(segment: &Segment, mut file: Rewritten, is_uploaded: bool) -> io
     state.summary = file.index.summary;
     state.index_bytes = index.len() as u64;
     state.is_uploaded = is_uploaded;
-    Ok(())
+    Ok(Digest::of(&index))
 }

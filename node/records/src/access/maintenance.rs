@@ -10,6 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::MutexGuard;
+
 use super::{
     SECOND, Store,
     index::Stored,
@@ -97,6 +99,13 @@ impl Store {
         self.maintenance.lock().retention.free(self, bytes)
     }
 
+    /// Takes the turn of maintenance, once the files of earlier starts are listed.
+    pub(super) fn loaded(&self) -> io::Result<MutexGuard<'_, Maintenance>> {
+        let mut maintenance = self.maintenance.lock();
+        maintenance.load_once(self)?;
+        Ok(maintenance)
+    }
+
     /// Has the next round read a file anew.
     pub(super) fn request_repair(&self, segment: &Segment, error: &dyn Display) {
         let mut state = segment.state.lock();
@@ -137,7 +146,7 @@ impl Store {
             if let Err(error) = self.settings.reserve.check_urgent(&self.settings.directory, bytes) {
                 return self.keep_searchable(segment).and(Err(error));
             }
-            match segment.close(&self.gaps) {
+            match segment.close(self) {
                 Ok(0) => {}
                 Ok(bytes) => {
                     self.counters.repaired_files.fetch_add(1, Relaxed);
@@ -260,12 +269,18 @@ fn is_gone(path: &Path) -> bool {
 }
 
 impl Maintenance {
-    fn run(&mut self, store: &Store, is_over: &dyn Fn() -> bool) -> io::Result<()> {
+    fn load_once(&mut self, store: &Store) -> io::Result<()> {
         if !self.is_loaded {
             store.load()?;
+            store.compare_names()?;
             self.retention.load(store);
             self.is_loaded = true;
         }
+        Ok(())
+    }
+
+    fn run(&mut self, store: &Store, is_over: &dyn Fn() -> bool) -> io::Result<()> {
+        self.load_once(store)?;
         if self.failed_at.is_some_and(|at| at.elapsed() >= RETRY_AFTER) {
             self.failed.clear();
         }

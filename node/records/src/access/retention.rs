@@ -13,7 +13,9 @@ use std::{
     time::Duration,
 };
 
-use super::{Archiving, HOUR, Now, Outlook, Owner, Share, Store, maintenance::Throttle, pool, segment::Segment};
+use super::{
+    Archiving, HOUR, Now, Outlook, Owner, Share, Store, chain::Deletion, maintenance::Throttle, pool, segment::Segment,
+};
 use crate::{
     gaps::{Cause, Data, Gap},
     reserve::{Ceiling, Space},
@@ -109,20 +111,26 @@ impl Retention {
 
     pub fn run(&mut self, store: &Store) -> io::Result<()> {
         let (settings, now) = (&store.settings, *store.now.lock());
-        let keep = i64::try_from(settings.keep.as_nanos()).unwrap_or(i64::MAX);
-        let kept_from = now.map_or(i64::MIN, |now| now.wall.min(now.counted).saturating_sub(keep));
-        let (mut shares, mut result) = (BTreeMap::<Share, Usage>::new(), Ok(()));
+        let kept_from = store.kept_from();
+        let mut shares = BTreeMap::<Share, Usage>::new();
+        let mut expired = Vec::new();
         let archiving = *store.archiving.lock();
         for segment in store.segments() {
             let may_expire = archiving == Archiving::Off || segment.state.lock().is_uploaded;
             if may_expire && now.is_some_and(|now| written_at(&segment, now) < kept_from) {
-                result = store.delete(&segment).and(result);
+                expired.push(segment);
                 continue;
             }
             let bytes = segment.state.lock().disk_bytes();
             let usage = shares.entry(segment.name.share).or_default();
             usage.bytes += bytes;
             usage.files.push_back((segment, bytes));
+        }
+
+        let mut result = Ok(());
+        store.link_deletion(expired.iter(), Deletion::Expired);
+        for segment in &expired {
+            result = store.delete(segment).and(result);
         }
         store.evicted.lock().retain(|_, until| *until >= kept_from);
 
@@ -185,6 +193,7 @@ impl Retention {
             note_eviction(store, segment, *cause);
         }
         store.gaps.save();
+        store.link_deletion(victims.iter().map(|(segment, _)| segment), Deletion::Evicted);
 
         let mut result = Ok(());
         for (segment, _) in victims {
@@ -192,6 +201,8 @@ impl Retention {
             store.counters.evicted_files.fetch_add(deleted.is_ok().into(), Relaxed);
             result = result.and(deleted);
         }
+        // A full disk may have refused the link, and has room for it now.
+        store.with_ledger(|ledger| ledger.try_save());
         result.and(self.save(store))
     }
 

@@ -10,7 +10,8 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    HOUR, SECOND,
+    HOUR, SECOND, Store,
+    chain::{Digest, Fault, Hasher},
     frames::{self, Rewritten, SMALL_BYTES},
     index::{Builder, Contents, Summary},
     name::{DATA, HEIR, INDEX, Name, UPLOADED},
@@ -39,6 +40,8 @@ pub struct State {
     pub is_uploaded: bool,
     /// See [`crate::handover::File::heir`].
     pub heir: Option<u64>,
+    /// What this process has appended, until the file is closed.
+    pub written: Option<Box<Hasher>>,
 }
 
 pub enum Stage {
@@ -73,7 +76,8 @@ impl Segment {
     }
 
     fn with(directory: &Path, name: Name, summary: Summary, stage: Stage) -> Self {
-        let state = State { stage, summary, index_bytes: 0, rewrites: 0, is_uploaded: false, heir: None };
+        let state =
+            State { stage, summary, index_bytes: 0, rewrites: 0, is_uploaded: false, heir: None, written: None };
         Self { name, directory: directory.to_owned(), state: Mutex::new(state) }
     }
 
@@ -105,6 +109,7 @@ impl Segment {
             return Err(error);
         }
         let state = &mut *self.state.lock();
+        state.written.get_or_insert_default().update(frame);
         if let Stage::Open(index) = &mut state.stage {
             index.add(frame, contents);
             state.summary = index.summary;
@@ -113,9 +118,15 @@ impl Segment {
     }
 
     /// Makes the file and its index durable, once the writer has left it. Returns how many unreadable bytes were removed.
-    pub fn close(&self, gaps: &Gaps) -> io::Result<usize> {
+    pub fn close(&self, store: &Store) -> io::Result<usize> {
+        let written = store.link_written(self, true)?;
+        self.state.lock().written = None;
+
         let is_compact = matches!(&self.state.lock().stage, Stage::Open(index) if index.line_bytes > index.frames.len() * SMALL_BYTES);
-        let skipped_bytes = if is_compact { 0 } else { self.rewrite(gaps)? };
+        let (contents, skipped_bytes) = match written {
+            Some(written) if is_compact => (written, 0),
+            _ => self.rewrite(store)?,
+        };
         File::open(self.path(DATA))?.sync_all()?;
         let index = match &mut self.state.lock().stage {
             Stage::Open(index) => index.encode(),
@@ -123,6 +134,9 @@ impl Segment {
             _ => return Ok(skipped_bytes),
         };
         versioned::replace(&self.path(INDEX), &index)?;
+        let summary = self.state.lock().summary;
+        store.with_ledger(|ledger| ledger.close(self.name, contents, Digest::of(&index), summary));
+
         let mut state = self.state.lock();
         state.index_bytes = index.len() as u64;
         if matches!(state.stage, Stage::Open(_)) {
@@ -149,7 +163,8 @@ impl Segment {
         gaps.save();
     }
 
-    fn rewrite(&self, gaps: &Gaps) -> io::Result<usize> {
+    /// Returns the digest of the new file, and how many unreadable bytes were removed.
+    fn rewrite(&self, store: &Store) -> io::Result<(Digest, usize)> {
         let (old, path) = (self.read()?, self.path(DATA));
         let Rewritten { data, mut index, skipped_bytes, is_damaged } = Rewritten::of(&old)?;
         let known = self.state.lock().summary;
@@ -157,8 +172,17 @@ impl Segment {
         let is_as_written = |bytes: &[u8]| known.checksum == 0 || crc32fast::hash(bytes) == known.checksum;
         let is_damaged = is_damaged || !old.get(..known.bytes as usize).is_some_and(is_as_written);
         if is_damaged || data.is_empty() {
-            self.note_damage(gaps);
+            self.note_damage(&store.gaps);
         }
+
+        let contents = Digest::of(&data);
+        store.with_ledger(|ledger| {
+            ledger.verify(self.name, &old, false);
+            if is_damaged {
+                ledger.flag(self.name, Fault::Damaged);
+            }
+            ledger.expect_replacement(self.name, contents.clone());
+        });
 
         let temporary = (data != old)
             .then(|| versioned::write_temporary(&path, versioned::PRIVATE, &mut |file| file.write_all(&data)))
@@ -178,7 +202,7 @@ impl Segment {
         state.summary = index.summary;
         state.stage = Stage::Open(Box::new(index));
         state.rewrites += 1;
-        Ok(skipped_bytes)
+        Ok((contents, skipped_bytes))
     }
 
     pub fn delete(&self) -> io::Result<()> {

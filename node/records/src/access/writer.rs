@@ -172,6 +172,7 @@ impl Writer {
         let now = store.now.lock().map_or(ended, |now| now.counted);
         self.sequence = (now / 1_000_000).max(self.sequence + 1);
         let segment = Arc::new(Segment::new(&store.settings.directory, Name::new(self.sequence, share, ended)));
+        store.with_ledger(|ledger| ledger.expect_file(segment.name));
         store.segments.lock().insert(segment.name, segment.clone());
         self.open.insert(share, segment.clone());
         segment

@@ -40,6 +40,7 @@ impl Cause {
             Self::Damage => ("damage", "a file was damaged or removed"),
             Self::Key => ("key", "the data key is missing"),
             Self::Removal => ("removal", "a node was removed without handing that over"),
+            Self::Tampering => ("tampering", "their files aren't as it has written them"),
         }
     }
 }
@@ -50,7 +51,11 @@ impl fmt::Display for Gap {
         let time = |nanos| DateTime::from_timestamp_nanos(nanos).to_rfc3339_opts(SecondsFormat::Secs, true);
         let (_, data) = self.data().words();
         let (_, cause) = self.cause().words();
-        let verb = if self.cause() == Cause::Removal { "reports lost" } else { "has lost" };
+        let verb = match self.cause() {
+            Cause::Removal => "reports lost",
+            Cause::Tampering => "may have false or missing",
+            _ => "has lost",
+        };
 
         write!(f, "{verb} {data} ")?;
         if self.since > 0 {

@@ -19,12 +19,12 @@ use tempfile::tempdir;
 
 use crate::{gaps::kinds, sealed::Node};
 
-const SECOND: i64 = 1_000_000_000;
-const HOUR: i64 = 3600 * SECOND;
-const DAY: i64 = 24 * HOUR;
+pub const SECOND: i64 = 1_000_000_000;
+pub const HOUR: i64 = 3600 * SECOND;
+pub const DAY: i64 = 24 * HOUR;
 /// 2024-10-04T00:00:00Z.
-const START: i64 = 20_000 * DAY;
-const USERS: Share = share(Owner::Users);
+pub const START: i64 = 20_000 * DAY;
+pub const USERS: Share = share(Owner::Users);
 
 const fn share(owner: Owner) -> Share {
     Share { owner, is_excess: false }
@@ -42,7 +42,7 @@ fn record(id: u128, ended: i64, info: &str, more: &str) -> String {
     ) + "\n"
 }
 
-fn add(store: &Store, share: Share, id: u128, ended: i64) {
+pub fn add(store: &Store, share: Share, id: u128, ended: i64) {
     store.push(share, record(id, ended, "", "").as_bytes());
 }
 
@@ -87,18 +87,18 @@ fn oldest_first<'a>(terms: &[Term<'a>]) -> Query<'a> {
     Query { terms: terms.iter().map(|term| vec![*term]).collect(), order: Order::OldestFirst, ..Query::default() }
 }
 
-fn find(store: &Store, terms: &[Term<'_>]) -> Vec<u128> {
+pub fn find(store: &Store, terms: &[Term<'_>]) -> Vec<u128> {
     pages(store, oldest_first(terms), usize::MAX).0
 }
 
-fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+pub fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut all: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     all.retain(|path| path.to_str().unwrap().ends_with(extension));
     all.sort();
     all
 }
 
-fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+pub fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs::read(path).unwrap();
     change(&mut bytes);
     fs::write(path, bytes).unwrap();

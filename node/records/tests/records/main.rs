@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests are the edge of their program")]
 
 mod access;
+mod chain;
 mod gaps;
 mod last_uses;
 mod reserve;

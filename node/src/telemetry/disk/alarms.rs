@@ -120,6 +120,7 @@ fn of_loss(node: &str, gap: &Gap) -> Alarm {
     let is_by_load = matches!(gap.cause(), Cause::Limit | Cause::SmallDisk | Cause::Slow);
     let (title, subject) = match gap.cause() {
         Cause::Removal => (format!("A removed node has taken {noun} with it"), format!("Node {node}")),
+        Cause::Tampering => (format!("The {noun} of node {node} show tampering"), "It".to_owned()),
         _ => (format!("Node {node} has lost {noun}"), "It".to_owned()),
     };
     Alarm {
@@ -144,6 +145,7 @@ fn remedy(gap: &Gap) -> &'static str {
         (Cause::Slow | Cause::FailingDisk | Cause::Damage, _) => "Check the node's log and its disk.",
         (Cause::Removal, Data::Content) => "Kept content stays at the node that has served its call.",
         (Cause::Removal, _) => "Remove nodes while they run, and leave room on the others' disks.",
+        (Cause::Tampering, _) => "Run `octeliumctl check records`, and find out who could write to its disk.",
         (Cause::Key, Data::Conversations) => "Check the file `conversations/key` in its data directory.",
         (Cause::Key, _) => "Check the file `content/key` in its data directory.",
     }
