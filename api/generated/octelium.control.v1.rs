@@ -1989,6 +1989,244 @@ impl ::prost::Name for Impact {
         "/octelium.control.v1.Impact".into()
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckRecordsRequest {
+    /// The `next` of the last response. An empty one begins a check.
+    #[prost(string, tag = "1")]
+    pub cursor: ::prost::alloc::string::String,
+}
+impl ::prost::Name for CheckRecordsRequest {
+    const NAME: &'static str = "CheckRecordsRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CheckRecordsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CheckRecordsRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckRecordsResponse {
+    /// One for each member of the cluster.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<RecordsCheck>,
+    /// The `cursor` with which to wait for the nodes that are `RUNNING`; empty if none is. A call waits for half a minute at most.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+impl ::prost::Name for CheckRecordsResponse {
+    const NAME: &'static str = "CheckRecordsResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CheckRecordsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CheckRecordsResponse".into()
+    }
+}
+/// What one node has found in its files of records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordsCheck {
+    /// The node's ID.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// The result.
+    #[prost(enumeration = "records_check::State", tag = "2")]
+    pub state: i32,
+    /// Why the check is incomplete, and what to do. Empty if it is complete.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
+    /// The files that match the chain.
+    #[prost(message, optional, tag = "4")]
+    pub intact: ::core::option::Option<records_check::Files>,
+    /// Those of them that were chained late, after an upgrade or a crash. A change before then doesn't show.
+    #[prost(message, optional, tag = "5")]
+    pub late: ::core::option::Option<records_check::Files>,
+    /// The files that the node has deleted after `recordsKeep`, since its chain began.
+    #[prost(message, optional, tag = "6")]
+    pub expired: ::core::option::Option<records_check::Files>,
+    /// Those that it has deleted earlier, for lack of space.
+    #[prost(message, optional, tag = "7")]
+    pub evicted: ::core::option::Option<records_check::Files>,
+    /// Those that it has handed over to other nodes.
+    #[prost(message, optional, tag = "8")]
+    pub handed_over: ::core::option::Option<records_check::Files>,
+    /// The newest 1,000.
+    #[prost(message, repeated, tag = "9")]
+    pub findings: ::prost::alloc::vec::Vec<records_check::Finding>,
+    /// How many findings there are in all.
+    #[prost(uint64, tag = "10")]
+    pub finding_count: u64,
+}
+/// Nested message and enum types in `RecordsCheck`.
+pub mod records_check {
+    /// Something that isn't as the node left it.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Finding {
+        /// What is wrong.
+        #[prost(enumeration = "finding::Type", tag = "1")]
+        pub r#type: i32,
+        /// The file's name in `records/`. Empty for `BROKEN_CHAIN`.
+        #[prost(string, tag = "2")]
+        pub file: ::prost::alloc::string::String,
+        /// The start of the period that it concerns. Absent for `BROKEN_CHAIN`.
+        #[prost(message, optional, tag = "3")]
+        pub since: ::core::option::Option<::prost_types::Timestamp>,
+        /// The end of that period.
+        #[prost(message, optional, tag = "4")]
+        pub until: ::core::option::Option<::prost_types::Timestamp>,
+    }
+    /// Nested message and enum types in `Finding`.
+    pub mod finding {
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum Type {
+            /// The file is well-formed, but has other records than were written.
+            Changed = 0,
+            /// A part of the file was unreadable. The node keeps the rest.
+            Damaged = 1,
+            /// The file is gone, and the node didn't delete it.
+            Missing = 2,
+            /// The node didn't write the file.
+            Added = 3,
+            /// The chain itself was removed, damaged or replaced by an older one, so no file of this period is proven.
+            BrokenChain = 4,
+        }
+        impl Type {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Changed => "CHANGED",
+                    Self::Damaged => "DAMAGED",
+                    Self::Missing => "MISSING",
+                    Self::Added => "ADDED",
+                    Self::BrokenChain => "BROKEN_CHAIN",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "CHANGED" => Some(Self::Changed),
+                    "DAMAGED" => Some(Self::Damaged),
+                    "MISSING" => Some(Self::Missing),
+                    "ADDED" => Some(Self::Added),
+                    "BROKEN_CHAIN" => Some(Self::BrokenChain),
+                    _ => None,
+                }
+            }
+        }
+    }
+    impl ::prost::Name for Finding {
+        const NAME: &'static str = "Finding";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.RecordsCheck.Finding".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.RecordsCheck.Finding".into()
+        }
+    }
+    /// Some files, and the period of their records.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Files {
+        /// How many they are.
+        #[prost(uint64, tag = "1")]
+        pub count: u64,
+        /// When their oldest record ended.
+        #[prost(message, optional, tag = "2")]
+        pub since: ::core::option::Option<::prost_types::Timestamp>,
+        /// When their newest record ended.
+        #[prost(message, optional, tag = "3")]
+        pub until: ::core::option::Option<::prost_types::Timestamp>,
+    }
+    impl ::prost::Name for Files {
+        const NAME: &'static str = "Files";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.RecordsCheck.Files".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.RecordsCheck.Files".into()
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The node or the quorum didn't answer, or a file couldn't be read.
+        Unchecked = 0,
+        /// The node is still reading.
+        Running = 1,
+        /// All files match the chain, and the chain matches the replicated state.
+        Passed = 2,
+        /// There are `findings`.
+        Failed = 3,
+        /// The node has no chain yet, because the upgrade isn't finished.
+        NotChained = 4,
+        /// The node keeps no records on its disk.
+        NotKept = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unchecked => "UNCHECKED",
+                Self::Running => "RUNNING",
+                Self::Passed => "PASSED",
+                Self::Failed => "FAILED",
+                Self::NotChained => "NOT_CHAINED",
+                Self::NotKept => "NOT_KEPT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNCHECKED" => Some(Self::Unchecked),
+                "RUNNING" => Some(Self::Running),
+                "PASSED" => Some(Self::Passed),
+                "FAILED" => Some(Self::Failed),
+                "NOT_CHAINED" => Some(Self::NotChained),
+                "NOT_KEPT" => Some(Self::NotKept),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for RecordsCheck {
+    const NAME: &'static str = "RecordsCheck";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RecordsCheck".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RecordsCheck".into()
+    }
+}
 /// What is empty doesn't select.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListAccessRequest {
@@ -7485,6 +7723,13 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::CheckServiceResponse> {
             server::unimplemented()
         }
+        /// Has every node compare its files of access records with their digests. Not a read: it reads all those files, and stores digests.
+        fn check_records<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CheckRecordsRequest>,
+        ) -> ResponseFuture<'f, super::CheckRecordsResponse> {
+            server::unimplemented()
+        }
         /// Sends a test message to a Notifier's receiver, once and ahead of those that wait. RESOURCE_EXHAUSTED after ten in a minute.
         fn check_notifier<'s: 'f, 'f>(
             &'s self,
@@ -7807,6 +8052,10 @@ pub mod control_service_server {
                 "/octelium.control.v1.ControlService/CheckService" => {
                     incoming
                         .unary(self, |service, request| service.check_service(request))
+                }
+                "/octelium.control.v1.ControlService/CheckRecords" => {
+                    incoming
+                        .unary(self, |service, request| service.check_records(request))
                 }
                 "/octelium.control.v1.ControlService/CheckNotifier" => {
                     incoming

@@ -153,6 +153,7 @@ octeliumctl describe certificates
 octeliumctl get events
 octeliumctl describe events --type key-expiring
 octeliumctl check edition
+octeliumctl check records
 octeliumctl check notifier slack
 octeliumctl check service orders --path /items
 octeliumctl check identityprovider company

@@ -105,6 +105,8 @@ questions! {
     SumTask: b"sum task records", Level::TASKS, Empty::Ambiguous;
     /// Begin a round of the node's probes, or tell its results.
     Probes: b"probes of a node", Level::PROBES, Empty::Failure;
+    /// Begin a check of the node's files of records, or tell its result.
+    CheckRecords: b"check records   ", Level::SELF_CHECKS, Empty::Failure;
     /// A step in moving the records of a node that leaves.
     Handover: b"hand data over  ", Level::CAPACITY, Empty::Failure;
     /// How much of each limit the node uses.

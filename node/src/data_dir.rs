@@ -17,6 +17,8 @@ pub const CA: &str = "ca.pem";
 pub const ROOT_TOKEN: &str = "root.token";
 /// In the data directory: the files of access records.
 pub const RECORDS: &str = "records";
+/// In the data directory: the digests of those files. It is outside their directory, so that it can name them when that is gone.
+pub const RECORD_CHAIN: &str = "record-chain";
 /// In the data directory: what the node has lost before its time.
 pub const GAPS: &str = "gaps";
 /// In the data directory: the backup that `octelium-node found` hands to the node.

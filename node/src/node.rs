@@ -127,6 +127,7 @@ impl Node {
         );
         tasks.restarting("last_uses", control.clone(), Control::keep_last_uses);
         tasks.restarting("handovers", control.clone(), Control::serve_handovers);
+        tasks.restarting("record_chain", control.clone(), Control::chain_records);
         tasks.restarting("key_uses", control.clone(), Control::record_key_uses);
         tasks.restarting("statistics", control.clone(), Control::keep_statistics);
         tasks.restarting("issuer_keys", control.logins(), |logins| logins.watch_issuer_keys());

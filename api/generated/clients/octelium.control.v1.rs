@@ -1304,6 +1304,32 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
+        /// Has every node compare its files of access records with their digests. Not a read: it reads all those files, and stores digests.
+        pub fn check_records(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::CheckRecordsRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::CheckRecordsResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::CheckRecordsRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::CheckRecordsResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/CheckRecords",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
         /// Sends a test message to a Notifier's receiver, once and ahead of those that wait. RESOURCE_EXHAUSTED after ten in a minute.
         pub fn check_notifier(
             &mut self,

@@ -5,6 +5,7 @@ mod edition;
 pub mod ingress;
 mod models;
 mod notifier;
+mod records;
 mod service;
 
 use anyhow::{Context, bail};
@@ -61,6 +62,8 @@ enum Command {
         #[arg(add = ArgValueCompleter::new(names::complete))]
         name: String,
     },
+    /// Have each node compare its files of access records with their digests, and name those that were changed or removed
+    Records(records::Arguments),
     /// Show whom a switch to edition 2 would affect, and what to edit first. Changes nothing
     Edition,
     /// Say which Kubernetes Ingresses and routes would be served, and what to change in the others. Needs no cluster
@@ -92,6 +95,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         Command::Models(arguments) => return Box::pin(models::run(cluster, arguments)).await,
         Command::Service(arguments) => return Box::pin(service::run(cluster, arguments)).await,
         Command::Notifier { name } => return Box::pin(notifier::run(cluster, name)).await,
+        Command::Records(arguments) => return Box::pin(records::run(cluster, arguments)).await,
         Command::Edition => return Box::pin(edition::run(cluster)).await,
         Command::Ingress(arguments) => return ingress::run(arguments),
     };

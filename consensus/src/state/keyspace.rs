@@ -125,6 +125,12 @@ keyspace! {
     };
     /// The last scheduled backup, and why the last attempt failed.
     ARCHIVE = "archive", Cluster, Added { level: Level::ARCHIVE, bound: "one, of 5 KiB", expiry: "replaced by the next" };
+    /// The key and the digest of each node's chain of record files. `recover` keeps them, since its node keeps its files.
+    RECORD_CHAINS = "record-chain/", Cluster, Added {
+        level: Level::SELF_CHECKS,
+        bound: "one of 68 bytes for each node",
+        expiry: "by the next node that renews its own, once that node is no member",
+    };
     /// Keys by which concurrent SCIM changes conflict.
     SCIM_TURNS = "scim/turn/", Cluster;
     /// Responses to changes, by request ID.

@@ -1,4 +1,4 @@
-//! The cluster as a whole: its first start, its nodes and keys, backups, rescue and upkeep.
+//! The cluster as a whole: its first start, its nodes and keys, backups, digests of records, rescue and upkeep.
 
 pub mod archive;
 pub(crate) mod backup;
@@ -12,6 +12,7 @@ pub(crate) mod handover;
 pub mod key_rotation;
 pub mod nodes;
 mod owner_key;
+pub(crate) mod record_chain;
 pub(crate) mod rescue;
 pub(crate) mod rotation;
 pub mod sweep;

@@ -90,7 +90,8 @@ pub(crate) async fn start(
     let (tunnels, of_workers) = Tunnels::start(config, parts, tasks)?;
     let inlet = tunnels.inlet.clone();
     served.handlers.relayed.set(Box::new(move |relayed| inlet.send(Work::Relayed(Box::new(relayed))))).ok();
-    let record_threads = claimed.records.clone().map(|store| records::Threads::start(store, control, tasks));
+    let record_threads =
+        claimed.records.clone().map(|store| records::Threads::start(store, &config.data_dir, control, tasks));
     let record_threads = record_threads.transpose().context("starting the store of records")?;
     let ring = (config.recent_records_bytes_max > 0).then(|| Arc::new(Ring::new(config.recent_records_bytes_max)));
     let sources = metrics::Sources {

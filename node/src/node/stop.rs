@@ -17,6 +17,10 @@ const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
 const CONTENT_WITHIN: Duration = Duration::from_secs(2);
 /// How long a stop waits for the check of its log and snapshot.
 const LAST_CHECK_WITHIN: Duration = Duration::from_secs(5);
+/// How long the disk and the quorum may take for the digests of the last records.
+const DIGESTS_WITHIN: Duration = Duration::from_secs(2);
+/// Callers wait during a restart, and the next process follows at once.
+const DIGESTS_WITHIN_AT_RESTART: Duration = Duration::from_millis(200);
 /// How long a member of a cluster responds with `Connection: close` before it closes its ports.
 const CLOSING_FOR: Duration = Duration::from_secs(2);
 
@@ -171,6 +175,12 @@ impl Node {
                 self.control.archive_last_records().await;
             }
         };
+        let record_files = async {
+            let Some(threads) = record_threads else { return };
+            threads.finish().await;
+            let within = if shutdown.0.is_restart() { DIGESTS_WITHIN_AT_RESTART } else { DIGESTS_WITHIN };
+            Box::pin(self.control.chain_last_records(within)).await;
+        };
         // A restart keeps its part of the slots.
         let slots =
             (!shutdown.0.is_restart()).then(|| Box::pin(sources.views.slots.release(&self.replica, &self.freshness)));
@@ -178,7 +188,7 @@ impl Node {
             OptionFuture::from(slots),
             sources.tunnels.table.stopped(),
             records,
-            OptionFuture::from(record_threads.map(|threads| threads.finish())),
+            record_files,
             telemetry,
             async { drop(timeout(CONTENT_WITHIN, last_content).await) },
             self.control.finish_statistics(),

@@ -1,7 +1,7 @@
 //! Runs the store of access records. It has threads of its own, so neither a blocked standard output nor a stalled disk holds up
 //! anything else.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use octelium_api::{capacity, control::Capacity};
 use octelium_consensus::tick;
@@ -10,7 +10,10 @@ use octelium_http::memory::RECORD_FILES;
 use octelium_records::access::{Now, Store};
 use tokio::{sync::watch, time::timeout};
 
-use crate::tasks::{Monitor, Tasks};
+use crate::{
+    data_dir::RECORD_CHAIN,
+    tasks::{Monitor, Tasks},
+};
 
 /// How long a stop waits for the last records. During a restart, callers wait too.
 const FINISH_WITHIN: Duration = Duration::from_millis(500);
@@ -25,7 +28,8 @@ pub struct Threads {
 }
 
 impl Threads {
-    pub fn start(store: Arc<Store>, control: &Control, tasks: &mut Tasks) -> io::Result<Self> {
+    pub fn start(store: Arc<Store>, data_dir: &Path, control: &Control, tasks: &mut Tasks) -> io::Result<Self> {
+        store.open_chain(data_dir.join(RECORD_CHAIN), control.record_anchor());
         store.set_memory(RECORD_FILES.bytes());
         let measured = store.clone();
         control.add_capacity(move || limits(&measured));

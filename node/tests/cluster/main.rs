@@ -69,6 +69,7 @@ mod lasting {
     mod pages;
     mod search;
     mod statistics;
+    mod tampering;
     mod wrapped_key;
 }
 mod limits {

@@ -42,7 +42,7 @@ pub(crate) use self::{
     nodes::Searches,
     record::{Record, refused_request},
     search::search,
-    selection::nanos,
+    selection::{nanos, timestamp},
     task::{TaskRecord, is_task_id},
     task_totals::TaskTotals,
 };

@@ -468,6 +468,14 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(probes::check(&self.0, &scope, &request.get_ref().cursor).await?))
     }
 
+    async fn check_records(
+        &self,
+        request: Request<api::CheckRecordsRequest>,
+    ) -> Result<Response<api::CheckRecordsResponse>, Status> {
+        actor(&request, SERVICE, "CheckRecords")?;
+        Ok(Response::new(crate::cluster::record_chain::check(&self.0, &request.get_ref().cursor).await?))
+    }
+
     async fn check_service(
         &self,
         request: Request<api::CheckServiceRequest>,

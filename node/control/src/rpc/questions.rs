@@ -4,7 +4,7 @@ use octelium_consensus::question::{Question, Reply, Request, Unanswered};
 
 use crate::{
     Inner,
-    cluster::{archive, handover, key_rotation},
+    cluster::{archive, handover, key_rotation, record_chain},
     events,
     notify::outages,
     probes,
@@ -46,6 +46,7 @@ pub(crate) fn answer(inner: &Inner, Request { question, body, teams }: Request<'
         Question::HasContent => erasure::answer_has_content(hooks.call_content.as_ref(), body),
         Question::ErasedThrough => Ok(erasure::answer_erased_through(hooks.call_content.as_ref())),
         Question::LastUses => last_uses::answer(inner, body),
+        Question::CheckRecords => record_chain::answer(inner, body),
         Question::Handover => handover::answer(inner, body),
         Question::McpLetter => hooks.mcp_letters.as_ref().and_then(|answer| answer(body)).ok_or(Unanswered::Failed),
         Question::Diagnosis => hooks.diagnosis_part.as_ref().and_then(|answer| answer(body)).ok_or(Unanswered::Failed),
