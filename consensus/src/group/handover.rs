@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const HEARD_WITHIN: Duration = Duration::from_millis(2_500);
 /// A leader gives way when nothing was committed or sent for so long, which is after its first append has been given up.
 const STUCK_AFTER: Duration = Duration::from_secs(12);
-/// A cause that all nodes share mustn't have them elect all the time.
+/// If no node can commit, they mustn't elect all the time.
 const AGAIN_AFTER: Duration = Duration::from_secs(30);
 /// The others need this long to elect one of themselves. The old leader has the longest log, and would win again.
 const ABSTAIN_FOR: Duration = Duration::from_secs(5);
@@ -32,7 +32,14 @@ pub(crate) struct Stall {
 
 struct Handover {
     successor: u64,
-    reason: &'static str,
+    cause: Cause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Cause {
+    CannotCommit,
+    Unreachable,
+    StalledDisk,
 }
 
 /// A member that answers the leader, with its own word on whom it doesn't reach.
@@ -51,8 +58,8 @@ pub async fn watch(inner: Weak<Erased<Inner>>) {
         let replica = Replica { inner };
         replica.note_stall();
 
-        let may_hand_over = replica.is_leader() && Instant::now() >= not_before;
-        let due = if may_hand_over { replica.due_handover().await } else { None };
+        let due = if replica.is_leader() { replica.due_handover().await } else { None };
+        let due = due.filter(|handover| handover.cause != Cause::CannotCommit || Instant::now() >= not_before);
         // One look may have caught a node at its start.
         let is_confirmed = std::mem::replace(&mut was_due, due.is_some());
         if let Some(handover) = due.filter(|_| is_confirmed) {
@@ -95,7 +102,7 @@ impl Replica {
 
         let can_elect = others.iter().filter(|other| other.is_voter).count() > voters / 2;
         if can_elect && self.is_stuck() {
-            return Some(Handover { successor: self.successor()?, reason: "it can't commit" });
+            return Some(Handover { successor: self.successor()?, cause: Cause::CannotCommit });
         }
 
         let is_unheard = others.iter().any(|other| !self.inner.contacts.has_heard(other.id, HEARD_WITHIN));
@@ -109,7 +116,7 @@ impl Replica {
             Some(Witness { member, status })
         });
         let witnesses: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
-        self.better_leader(&witnesses, is_disk_stalled && can_elect)
+        self.better_leader(&witnesses, voters, is_disk_stalled)
     }
 
     fn is_stuck(&self) -> bool {
@@ -119,38 +126,44 @@ impl Replica {
     }
 
     /// Only a strictly better one, so that a fault which stays doesn't pass the lead around.
-    fn better_leader(&self, witnesses: &[Witness], is_disk_stalled: bool) -> Option<Handover> {
+    fn better_leader(&self, witnesses: &[Witness], voters: usize, is_disk_stalled: bool) -> Option<Handover> {
         let own = self.inner.node_id;
         let reaches = |from: &Witness, to: u64| match &from.status.check {
             Some(check) => !check.unreached.contains(&to),
             // An older version doesn't tell, so it is taken to reach all or nobody.
             None => self.inner.contacts.has_heard(from.member.id, HEARD_WITHIN),
         };
+        let are_linked = |one: &Witness, other: &Witness| {
+            one.member.id != other.member.id && reaches(one, other.member.id) && reaches(other, one.member.id)
+        };
         let followers_of = |leader: &Witness| {
-            let others = witnesses.iter().filter(|other| other.member.id != leader.member.id);
-            let linked = others.filter(|other| reaches(other, leader.member.id) && reaches(leader, other.member.id));
-            linked.count() + usize::from(reaches(leader, own))
+            witnesses.iter().filter(|other| are_linked(leader, other)).count() + usize::from(reaches(leader, own))
+        };
+        // This node's disk may not be able to store its vote.
+        let can_win = |leader: &Witness| {
+            let others = witnesses.iter().filter(|other| other.member.is_voter && are_linked(leader, other));
+            1 + others.count() + usize::from(reaches(leader, own) && !is_disk_stalled) > voters / 2
         };
 
         let successors = self.successors();
         let fit = witnesses.iter().filter(|witness| {
             let has_good_disk = !witness.status.is_disk_full && witness.status.disk_stall_millis == 0;
-            has_good_disk && successors.iter().any(|successor| successor.id == witness.member.id)
+            has_good_disk && can_win(witness) && successors.iter().any(|successor| successor.id == witness.member.id)
         });
         let best = fit.max_by_key(|witness| (followers_of(witness), witness.member.matched))?;
 
         let own_followers = witnesses.iter().filter(|witness| reaches(witness, own)).count();
-        let reason = match followers_of(best) {
-            followers if followers > own_followers => "other nodes can't reach it",
-            followers if followers == own_followers && is_disk_stalled => "its disk has stalled",
+        let cause = match followers_of(best) {
+            followers if followers > own_followers => Cause::Unreachable,
+            followers if followers == own_followers && is_disk_stalled => Cause::StalledDisk,
             _ => return None,
         };
-        Some(Handover { successor: best.member.id, reason })
+        Some(Handover { successor: best.member.id, cause })
     }
 
     /// It doesn't wait for a change of the members, which may be what can't be committed.
-    async fn give_way(&self, Handover { successor, reason }: Handover) {
-        tracing::warn!(successor = %format!("{successor:016x}"), reason, "this node hands the lead over");
+    async fn give_way(&self, Handover { successor, cause }: Handover) {
+        tracing::warn!(successor = %format!("{successor:016x}"), ?cause, "this node hands the lead over");
         let raft = &self.inner.raft;
         raft.runtime_config().elect(false);
         raft.trigger().transfer_leader(successor).await.ok();

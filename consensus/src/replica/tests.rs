@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, fs, sync::atomic::Ordering};
+use std::{collections::BTreeMap, fs, path::Path, sync::atomic::Ordering};
 
 use octelium_api::Kind;
 use proptest::prelude::*;
@@ -387,7 +387,7 @@ fn step_command(state: &State, step: &Step, number: usize) -> Command {
 /// The state that snapshot and log on the disk lead to, without Raft.
 fn rebuild(directory: &Path, upto: u64) -> State {
     let copy = copy(directory);
-    let opened = Opened::at(&Disk::default(), copy.path(), 4_096, false).unwrap();
+    let opened = Opened::at(&Disk::default(), &options(copy.path())).unwrap();
     let (meta, mut state): (SnapshotMeta, State) = opened.snapshots.load().unwrap().unwrap_or_default();
     let after = meta.last_log_id.map_or(0, |log_id| log_id.index + 1);
     for entry in opened.log.shared.entries(after..upto + 1) {
