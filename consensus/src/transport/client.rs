@@ -77,6 +77,8 @@ pub struct Peer {
     log: Option<Arc<log_store::Shared>>,
     /// Its last transfer broke off. One that begins again and again makes no progress, however well it starts.
     has_broken_off: bool,
+    /// How far its log reached after the last append that it accepted.
+    accepted: Option<LogId>,
 }
 
 impl Peer {
@@ -122,6 +124,28 @@ impl Peer {
 }
 
 impl Peer {
+    /// Sends the encoded entries after `before`, up to `last`.
+    async fn append(
+        &mut self,
+        before: Option<LogId>,
+        (bytes, last): (Vec<u8>, Option<LogId>),
+        is_heartbeat: bool,
+        within: Duration,
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let method = if bytes.len() <= SMALL_BYTES_MAX { Method::AppendSmall } else { Method::Append };
+        let answer = self.call(method, bytes, within).await?;
+        match wire::read_appended(&answer, before, last).map_err(unreadable)? {
+            // A node that has lost entries without knowing it has been voting as if it had them.
+            Err(AppendError::Conflict { .. })
+                if self.had_acknowledged(before, is_heartbeat) && !wire::is_refetching(&answer) =>
+            {
+                self.tell_reverted();
+                Err(unreadable("it lacks what it had acknowledged".to_owned()))
+            }
+            answer => Ok(answer.inspect(|last| self.accepted = *last)),
+        }
+    }
+
     /// Whether the peer has acknowledged this entry to this leader. A heartbeat always names an acknowledged one.
     fn had_acknowledged(&self, entry: Option<LogId>, is_heartbeat: bool) -> bool {
         let Some(entry) = entry else { return false };
@@ -210,6 +234,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             contacts: self.contacts.clone(),
             log: self.log.clone(),
             has_broken_off: false,
+            accepted: None,
         }
     }
 }
@@ -229,20 +254,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
         let (before, is_heartbeat) = (rpc.prev_log_id, rpc.entries.is_empty());
         let within = if is_heartbeat { option.hard_ttl() } else { APPEND_WITHIN };
-        let (bytes, last) = wire::append(&rpc, self.progress.is_recent());
+        let request = wire::append(&rpc, self.progress.is_recent());
+        let probe =
+            AppendEntriesRequest { vote: rpc.vote, prev_log_id: before, entries: Vec::new(), leader_commit: None };
         drop(rpc);
-        let method = if bytes.len() <= SMALL_BYTES_MAX { Method::AppendSmall } else { Method::Append };
-        let answer = self.call(method, bytes, within).await?;
-        match wire::read_appended(&answer, before, last).map_err(unreadable)? {
-            // A node that has lost entries without knowing it has been voting as if it had them.
-            Err(AppendError::Conflict { .. })
-                if self.had_acknowledged(before, is_heartbeat) && !wire::is_refetching(&answer) =>
-            {
-                self.tell_reverted();
-                Err(unreadable("it lacks what it had acknowledged".to_owned()))
+
+        // Openraft searches for the end of a peer's log with requests full of entries, which would cross a slow link in vain.
+        if request.0.len() > SMALL_BYTES_MAX && before > self.accepted {
+            let answer = self.append(before, wire::append(&probe, false), false, within).await?;
+            if answer.is_err() {
+                return Ok(answer);
             }
-            answer => Ok(answer),
         }
+        self.append(before, request, is_heartbeat, within).await
     }
 
     fn stream_append<'s, S>(
