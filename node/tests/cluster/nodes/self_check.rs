@@ -73,11 +73,13 @@ async fn a_single_node_repairs_its_files_and_says_so() {
     flip_bit(&member.data().join("raft/snapshot"));
     assert!(checked(&api).await.unwrap().problem.contains("snapshot` is damaged"));
     let metrics = Connection::plain(member.process().metrics.unwrap()).await.call(&get("metrics", "/metrics")).await;
-    for line in ["octelium_damaged_files_total 2\n", "octelium_self_check_passed 1\n"] {
+    for line in ["octelium_damaged_files_total 2\n", "octelium_self_check_passed 1.0\n"] {
         assert!(metrics.text().contains(line), "{line}");
     }
 
-    fs::remove_dir_all(member.data().join("raft")).unwrap();
+    // The node keeps writing to the directory, which would make its removal fail.
+    fs::rename(member.data().join("raft"), member.data().join("gone")).unwrap();
+    fs::remove_dir_all(member.data().join("gone")).unwrap();
     assert!(checked(&api).await.unwrap().is_warning);
     api.apply(&[workload("bob")]).await;
     member.process.take().unwrap().kill().await;
