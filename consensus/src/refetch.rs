@@ -73,6 +73,7 @@ impl Replica {
             if matches!(error, Error::Closed | Error::Failed { .. }) {
                 return Err(error);
             }
+            // The probe may fail at once while this node is still behind, and the loop must not spin.
             tokio::time::sleep(AGAIN_AFTER).await;
         }
         // An entry may be applied before it is durable here. The writer works in order.
