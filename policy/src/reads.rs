@@ -42,7 +42,8 @@ reads! {
     annotations,
     /// `ctx.request.openapi`.
     operation,
-    /// Whether the request is a fetch of git, by its head. The gateway must then check that its body is one.
+    /// Whether the request is a fetch of git, by its head. The gateway must then check that its body is one, and parse
+    /// the body of a batch request of Git LFS.
     git_fetch,
     /// `ctx.session`.
     session,

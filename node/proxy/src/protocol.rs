@@ -37,7 +37,7 @@ use crate::{
     exchange::{Exchange, Request},
     grpc,
     identity::authenticate::TokenVerifier,
-    inbound::body,
+    inbound::{body, git},
     llm, mcp,
     respond::Rejection,
     response_guard::{self, ResponseGuard, ResponseSummary},
@@ -258,6 +258,7 @@ pub(crate) async fn read_body(
     {
         openapi::check_readings(&exchange.request, api, reads)?;
     }
+    let reads = git::with_lfs_body(&exchange.request, route, reads);
     body::buffer(exchange, route, reads).await
 }
 

@@ -35,6 +35,9 @@ const MCP_READS: [&str; 15] = [
 /// The methods of A2A that change nothing at an agent, although they are sent with `POST`.
 const A2A_READS: [&str; 4] = ["GetTask", "ListTasks", "SubscribeToTask", "GetExtendedAgentCard"];
 
+/// The members of a request to the batch API of Git LFS. A server in Go would also take `Operation` for the first.
+const LFS_MEMBERS: [&str; 5] = ["operation", "objects", "transfers", "ref", "hash_algo"];
+
 static SERVICE_NAME: LazyLock<Access> =
     LazyLock::new(|| Access::Subject(SubjectKind::Service, vec!["metadata".into(), "name".into()]));
 
@@ -87,11 +90,34 @@ pub(super) fn writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, Eval
 }
 
 pub(super) fn is_git_fetch(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
-    let is_upload_pack = |uri: &str| uri.ends_with("/git-upload-pack") && !uri.contains(['?', ';']);
     Ok(is(&Access::Http(Via::Http, HttpField::Method), input, budget, |method| method == "POST")?
-        && is(&Access::Http(Via::Http, HttpField::Uri), input, budget, is_upload_pack)?
-        && is(&CONTENT_TYPE, input, budget, |name| name == "application/x-git-upload-pack-request")?
+        && (is_upload_pack(input, budget)? || is_lfs_download(input, budget)?)
         && !is_disguised(input, budget)?)
+}
+
+fn is_upload_pack(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+    let is_endpoint = |uri: &str| uri.ends_with("/git-upload-pack") && !uri.contains(['?', ';']);
+    Ok(is(&Access::Http(Via::Http, HttpField::Uri), input, budget, is_endpoint)?
+        && is(&CONTENT_TYPE, input, budget, |name| name == "application/x-git-upload-pack-request")?)
+}
+
+/// Only the body tells a download from an upload: <https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md>.
+fn is_lfs_download(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+    let is_endpoint = |uri: &str| uri.ends_with("/info/lfs/objects/batch") && !uri.contains(['?', ';']);
+    let is_lfs = |name: &str| name.strip_suffix("; charset=utf-8").unwrap_or(name) == "application/vnd.git-lfs+json";
+    if !is(&Access::Http(Via::Http, HttpField::Uri), input, budget, is_endpoint)?
+        || !is(&CONTENT_TYPE, input, budget, is_lfs)?
+    {
+        return Ok(false);
+    }
+
+    let body = match input.read(&Access::Http(Via::Http, HttpField::BodyMap), budget) {
+        Err(EvalError::Missing | EvalError::Unread) => return Ok(false),
+        body => body?,
+    };
+    let View::Map(members) = body.view() else { return Ok(false) };
+    let is_download = matches!(members.get("operation"), Some(Value::String(name)) if &**name == "download");
+    Ok(is_download && members.iter().all(|(name, _)| LFS_MEMBERS.contains(&&**name)))
 }
 
 fn is_disguised(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {

@@ -7,6 +7,7 @@ use octelium_actors::router::Route;
 use octelium_git::{Commands, FLUSH};
 use octelium_http::{Body, Response};
 use octelium_plugins::buffer;
+use octelium_policy::Reads;
 use tokio::time::timeout;
 
 use super::body;
@@ -34,6 +35,15 @@ pub(crate) fn pushed_repository(request: &Request) -> Option<&str> {
         && !repository.contains(';')
         && !OVERRIDES.into_iter().any(|name| request.headers.contains_key(name));
     is_push.then_some(if repository.is_empty() { "/" } else { repository })
+}
+
+/// Adds the body of a batch request of Git LFS, by which a requirement tells a download from an upload.
+#[inline]
+pub(crate) fn with_lfs_body(request: &Request, route: &Route, reads: Reads) -> Reads {
+    let is_batch = (reads.git_fetch || !route.egress.is_empty())
+        && request.method == Method::POST
+        && request.path().ends_with("/info/lfs/objects/batch");
+    Reads { body_map: reads.body_map || is_batch, ..reads }
 }
 
 /// Refuses what a requirement may take for a fetch, unless its body is one. Many APIs ignore the content type, and let

@@ -123,6 +123,14 @@ async fn read_only_lets_git_fetch(fixture: &Fixture<'_>) {
         call.body = body.into();
         assert_eq!(fixture.cluster.call(&call).await.status, status, "{program} {body}");
     }
+
+    for (operation, status) in [("download", 200), ("upload", 403)] {
+        let mut call = Call::new("POST", "archive", "/app.git/info/lfs/objects/batch")
+            .header("content-type", "application/vnd.git-lfs+json")
+            .token(&fixture.token);
+        call.body = json!({ "operation": operation, "objects": [] }).to_string().into();
+        assert_eq!(fixture.cluster.call(&call).await.status, status, "{operation}");
+    }
 }
 
 async fn reports_and_pages_show_hosts(fixture: &Fixture<'_>, task: &str) {

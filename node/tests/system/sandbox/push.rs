@@ -203,6 +203,33 @@ async fn the_approver_sees_each_kind_of_push() {
     assert_has(&forge.refused(&many(500)).await, &["its refs take more than 64 KiB"]);
 }
 
+#[tokio::test]
+async fn only_a_download_of_git_lfs_is_no_write() {
+    const BATCH: &str = "/app.git/info/lfs/objects/batch";
+    const LFS: &str = "application/vnd.git-lfs+json; charset=utf-8";
+    // As git-lfs 3.3 sends it.
+    const DOWNLOAD: &str = r#"{"operation":"download","objects":[{"oid":"01","size":3}],
+        "transfers":["lfs-standalone-file","basic","ssh"],"ref":{"name":"refs/heads/main"},"hash_algo":"sha256"}"#;
+
+    let Some(forge) = Forge::start("sha1").await else { return };
+    let before = forge.upstream.seen().len();
+    for (target, content_type, body, code) in [
+        (BATCH, LFS, DOWNLOAD.replace("download", "upload").as_str(), "APPROVAL_REQUIRED"),
+        (BATCH, LFS, r#"{"operation":"download","Operation":"upload"}"#, "APPROVAL_REQUIRED"),
+        (BATCH, LFS, r#"{"operation":"download","operation":"upload"}"#, "BODY_INVALID"),
+        (BATCH, LFS, "", "APPROVAL_REQUIRED"),
+        (BATCH, "application/x-www-form-urlencoded", DOWNLOAD, "APPROVAL_REQUIRED"),
+        ("/issues?/info/lfs/objects/batch", LFS, DOWNLOAD, "APPROVAL_REQUIRED"),
+        ("/app.git/info/lfs/locks", LFS, DOWNLOAD, "APPROVAL_REQUIRED"),
+    ] {
+        assert_eq!(forge.post(target, content_type, body.as_bytes()).await.code(), code, "{target} {body}");
+    }
+    assert_eq!(forge.upstream.seen().len(), before);
+
+    forge.post(BATCH, LFS, DOWNLOAD.as_bytes()).await;
+    assert_eq!(forge.upstream.seen()[before].body, DOWNLOAD.as_bytes());
+}
+
 /// The push with one more blob in its pack.
 fn with_blob(push: &[u8]) -> Vec<u8> {
     let (commands, pack) = push.split_at(push.windows(4).position(|bytes| bytes == b"PACK").unwrap());
