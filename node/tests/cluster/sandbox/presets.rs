@@ -81,6 +81,10 @@ async fn only_github_gets_its_token(fixture: &Fixture<'_>) {
         ("DELETE api.github.com/repos/acme/app", GITHUB),
         ("GET release-assets.githubusercontent.com/1", NO_CREDENTIAL),
         ("PUT release-assets.githubusercontent.com/1", DENIED),
+        ("GET github-cloud.githubusercontent.com/alambic/media/1", NO_CREDENTIAL),
+        ("GET results-receiver.actions.githubusercontent.com/rest/runs/1", NO_CREDENTIAL),
+        ("GET productionresultssa19.blob.core.windows.net/actions-results/1", NO_CREDENTIAL),
+        ("PUT productionresultssa19.blob.core.windows.net/actions-results/1", DENIED),
         ("GET docs.example.org/", NO_CREDENTIAL),
     ];
     fixture.expect("github", &cases).await;
