@@ -137,6 +137,8 @@ octeliumctl mcp serve --config mcp.json &
 octeliumctl run --name fix-4711 --budget 5 --for 2h --service ai --service tools --tool 'github_get_*' -- claude
 # One that holds no secret, and reaches only these Services
 octeliumctl run --sandbox --budget 5 --service ai --service code --service packages -- claude
+# Before you run git in a project whose `run --sandbox` was killed
+octeliumctl finish sandbox
 # A new task's token
 TOKEN=$(octeliumctl token --name review --budget 1 --for 30m --service ai)
 octeliumctl get tasks

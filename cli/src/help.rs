@@ -33,7 +33,7 @@ Operations:
   check, diagnose           Test dependencies or models, or write a bug report
   reset, release            Clear budgets and rate limits
   backup, restore, rotate   Save the configuration, or replace keys
-  drain, undrain, finish    Prepare a node for maintenance, or finish an upgrade
+  drain, undrain, finish    Prepare a node for maintenance, or finish an upgrade or sandbox
   mcp                       Serve stdio MCP servers, or pin tools
 
 This machine:

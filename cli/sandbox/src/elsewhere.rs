@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use crate::{Bridge, Error, Options};
+use crate::{Bridge, Error, Finished, Options, Output};
 
 /// There is none on this system.
 pub struct Sandbox(());
@@ -14,9 +14,14 @@ impl Sandbox {
     }
 
     /// Says that it needs Linux.
-    pub async fn run(self, _: &Command, _: &Path, _: Bridge<'_>, _: fn(&str)) -> Result<i32, Error> {
+    pub async fn run(self, _: &Command, _: &Path, _: Bridge<'_>, _: Output) -> Result<i32, Error> {
         Err(Error::NeedsLinux)
     }
+}
+
+/// Finds nothing, since no sandbox has run.
+pub fn finish(_: Output) -> Result<Finished, Error> {
+    Ok(Finished::default())
 }
 
 /// Returns at once, since no process is the first of a sandbox.

@@ -9,10 +9,10 @@ mod linux;
 use std::path::{Path, PathBuf};
 
 #[cfg(not(target_os = "linux"))]
-pub use elsewhere::{Sandbox, init};
+pub use elsewhere::{Sandbox, finish, init};
 pub use error::Error;
 #[cfg(target_os = "linux")]
-pub use linux::{Sandbox, init};
+pub use linux::{Sandbox, finish, init};
 
 /// The home directory inside. Nothing is mounted below it, where an earlier run could have left links.
 pub const HOME: &str = "/run/sandbox/home";
@@ -29,6 +29,26 @@ pub struct Options<'a> {
     pub secrets: &'a [PathBuf],
     /// Whether to warn if the command can't start a sandbox of its own.
     pub tests_nesting: bool,
+}
+
+/// Prints messages for the person. The names in them are escaped.
+#[derive(Clone, Copy)]
+pub struct Output {
+    /// Prints what needs no action.
+    pub note: fn(&str),
+    /// Prints what the person should check.
+    pub warn: fn(&str),
+}
+
+/// What [`finish`] has found.
+#[derive(Default)]
+pub struct Finished {
+    /// The number of sandboxes that it has finished.
+    pub ended: usize,
+    /// The number of sandboxes that are still running.
+    pub running: usize,
+    /// Whether something could not be searched or disarmed.
+    pub is_incomplete: bool,
 }
 
 /// The sandbox's only network.

@@ -2,12 +2,18 @@
 //!
 //! `layout.rs` decides what is visible, with `programs.rs`, `git.rs` and `search.rs`. `mounts.rs` turns that into
 //! arguments. `state.rs` knows what earlier runs could write. `init.rs` and `seccomp.rs` run inside.
+//! `record.rs` keeps the `inventory.rs` of a run's start, with which `disarm.rs` compares that of its end.
+//! They reach the project only through `files.rs`.
 
+mod disarm;
+mod files;
 mod git;
 mod init;
+mod inventory;
 mod layout;
 mod mounts;
 mod programs;
+mod record;
 mod search;
 mod seccomp;
 mod state;
@@ -36,9 +42,9 @@ use tokio::{
     process::Child,
 };
 
-pub use self::init::init;
-use self::{layout::Layout, mounts::Mount};
-use crate::{Bridge, Error, HOME, Options};
+pub use self::{init::init, record::finish};
+use self::{layout::Layout, mounts::Mount, record::Run};
+use crate::{Bridge, Error, HOME, Options, Output};
 
 /// `PATH` isn't searched, since it may lead into the project.
 const BUBBLEWRAP: [&str; 2] = ["/usr/bin/bwrap", "/usr/local/bin/bwrap"];
@@ -65,7 +71,8 @@ impl Sandbox {
     }
 
     /// Returns the command's exit code. It gets only the variables that were set on it, and may read `shared`.
-    /// The sandbox ends with this future, and with the thread that first polls it.
+    /// The sandbox ends with this future, and with the thread that first polls it. If either ends before the command,
+    /// [`finish`] must disarm what the command has left.
     ///
     /// # Errors
     /// If the command can't be confined. It hasn't run then.
@@ -74,9 +81,19 @@ impl Sandbox {
         command: &Command,
         shared: &Path,
         bridge: Bridge<'_>,
-        warn: fn(&str),
+        output: Output,
     ) -> Result<i32, Error> {
-        self.layout.warnings.iter().for_each(|warning| warn(warning));
+        let run = Run::begin(&mut self.layout)?;
+        self.layout.warnings.iter().for_each(|warning| (output.warn)(warning));
+
+        let code = self.confine(command, shared, bridge).await;
+        if let Err(error) = run.end(&self.layout.state, output) {
+            (output.warn)(&format!("run `octeliumctl finish sandbox` before you use git: {error}"));
+        }
+        code
+    }
+
+    async fn confine(&mut self, command: &Command, shared: &Path, bridge: Bridge<'_>) -> Result<i32, Error> {
         let directory = octelium_platform::private_temporary_directory("octelium-init-")?;
         let control = directory.path().join("control");
         let listener = UnixListener::bind(&control).map_err(at(&control))?;
@@ -100,11 +117,13 @@ impl Sandbox {
         drop(listener);
         let status = tokio::select! {
             status = child.wait() => status?,
-            Err(error) = supervise(connection, signals) => return Err(error.into()),
+            Err(error) = supervise(connection, signals) => {
+                child.kill().await?;
+                return Err(error.into());
+            }
         };
 
         reclaim_terminal().ok(); // there may be none
-        git::remove_redirections(&self.layout.repositories, warn);
         Ok(octelium_platform::exit_code(status))
     }
 

@@ -6,7 +6,9 @@ use super::{
     batch,
     cluster::{self as nodes, rotate, upgrade},
     create::key,
-    price, rate_limit, session,
+    price, rate_limit,
+    run::finish_sandboxes,
+    session,
 };
 use crate::session::Cluster;
 
@@ -30,7 +32,7 @@ pub enum Command {
     /// Replace an API key, or the cluster's keys
     #[command(subcommand)]
     Rotate(Rotate),
-    /// Finish an upgrade
+    /// Finish an upgrade, or a sandbox whose `run` was killed
     #[command(subcommand)]
     Finish(Finish),
 }
@@ -88,6 +90,9 @@ pub enum Rotate {
 pub enum Finish {
     /// Turn on all features of the nodes' version. The cluster then can't go back to an earlier release
     Upgrade(upgrade::Arguments),
+    /// After `run --sandbox` was killed, disarm what its command has left for git to run. Works offline, in any directory
+    #[command(alias = "sandboxes")]
+    Sandbox,
 }
 
 /// Runs the command.
@@ -108,6 +113,7 @@ pub(crate) async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Res
         Command::Drain(Node::Node(which)) => nodes::drain(cluster, which, true).await,
         Command::Undrain(Node::Node(which)) => nodes::drain(cluster, which, false).await,
         Command::Finish(Finish::Upgrade(arguments)) => upgrade::finish(cluster, arguments).await,
+        Command::Finish(Finish::Sandbox) => finish_sandboxes(),
         Command::Rotate(Rotate::Key(rotation)) => Box::pin(key::rotate(cluster, rotation)).await,
         Command::Rotate(Rotate::Cluster(arguments)) => Box::pin(rotate::run(cluster, arguments)).await,
     }

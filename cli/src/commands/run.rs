@@ -25,6 +25,7 @@ use octelium_platform::SignalRelay;
 use tempfile::TempDir;
 use tokio::{process::Command, time::timeout};
 
+pub use self::sandbox::finish_sandboxes;
 use self::{endpoints::Endpoints, relay::Refused};
 use super::{
     logs::is_unknown_field,

@@ -1,5 +1,6 @@
 //! `run --sandbox` on bubblewrap, with git and curl.
 
 mod confinement;
+mod ending;
 mod push;
 mod relay;

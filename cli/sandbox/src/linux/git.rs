@@ -1,8 +1,17 @@
 //! Shows the repository of a worktree or submodule, and protects the files that make git run programs outside.
 //! git itself isn't asked, since it would obey what an earlier run has written.
+//!
+//! `private.rs` gives the sandbox a copy of the settings, `config.rs` reads and edits them, and `settings.rs` carries over the
+//! harmless ones. `targets.rs` judges the paths and URLs in git's files, and `references.rs` finds the files that the
+//! person's own settings lead to.
+
+pub mod config;
+pub mod private;
+pub mod references;
+pub mod settings;
+pub mod targets;
 
 use std::{
-    collections::BTreeSet,
     fs::{self, File},
     io::{self, Read},
     os::unix::fs::OpenOptionsExt,
@@ -14,7 +23,7 @@ use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use super::{at, children, layout::Layout};
 use crate::Error;
 
-const PROTECTED: [&str; 5] = ["hooks", "config", "config.worktree", "commondir", "gitdir"];
+const PROTECTED: [&str; 4] = ["hooks", "config.worktree", "commondir", "gitdir"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The repository that the file `.git` in this directory names, unless it is writable anyway.
@@ -43,7 +52,7 @@ fn working_tree(directory: &Path) -> Option<PathBuf> {
     if let Some(file) = read(&directory.join("gitdir")) {
         return directory.join(file.trim_end()).parent()?.canonicalize().ok();
     }
-    let config = read(&directory.join("config"))?;
+    let config = read(&private::outside(directory))?;
     let tree = config.lines().find_map(|line| line.trim().strip_prefix("worktree = "))?;
     directory.join(tree.trim_matches('"')).canonicalize().ok()
 }
@@ -88,7 +97,7 @@ pub fn protect(layout: &mut Layout, trees: &[PathBuf], writable: &[PathBuf]) -> 
             continue;
         }
         if !is_worktree {
-            prepare_repository(layout, &directory);
+            prepare_repository(layout, &directory, writable);
         }
         files.extend(tree.map(|tree| tree.join(".git")).filter(|file| file.is_file()));
         files.extend(PROTECTED.map(|name| directory.join(name)));
@@ -96,13 +105,7 @@ pub fn protect(layout: &mut Layout, trees: &[PathBuf], writable: &[PathBuf]) -> 
     }
 
     for file in files.iter().filter(|file| !writable.contains(file)) {
-        if file.is_symlink() && layout.mounts.is_writable(file) {
-            layout
-                .warnings
-                .insert(format!("{file:?} is a symbolic link, so the command can change what git runs outside"));
-        } else if file.exists() {
-            layout.mounts.protect(file);
-        }
+        protect_file(layout, file);
     }
 
     let top = layout.project.ancestors().find(|above| above.join(".git").exists());
@@ -112,7 +115,15 @@ pub fn protect(layout: &mut Layout, trees: &[PathBuf], writable: &[PathBuf]) -> 
     Ok(())
 }
 
-fn prepare_repository(layout: &mut Layout, directory: &Path) {
+pub fn protect_file(layout: &mut Layout, file: &Path) {
+    if file.is_symlink() && layout.mounts.is_writable(file) {
+        layout.warnings.insert(format!("{file:?} is a symbolic link, so the command can change what git runs outside"));
+    } else if file.exists() {
+        layout.mounts.protect(file);
+    }
+}
+
+fn prepare_repository(layout: &mut Layout, directory: &Path, writable: &[PathBuf]) {
     // Only what exists can be made read-only.
     fs::create_dir(directory.join("hooks")).ok();
 
@@ -121,12 +132,13 @@ fn prepare_repository(layout: &mut Layout, directory: &Path) {
         layout
             .warnings
             .insert(format!("{redirection:?} gives git other settings and hooks; remove it unless it is yours"));
-    } else {
-        layout.repositories.insert(directory.into());
     }
 
     let config = directory.join("config");
-    if read(&config).is_some_and(|text| text.lines().any(has_credential)) {
+    if !writable.contains(&config) {
+        layout.repositories.insert(directory.into());
+    }
+    if read(&private::outside(directory)).is_some_and(|text| text.lines().any(has_credential)) {
         layout.warnings.insert(format!("{config:?} seems to hold a credential, which the command can read"));
     }
 }
@@ -134,17 +146,6 @@ fn prepare_repository(layout: &mut Layout, directory: &Path) {
 fn has_credential(line: &str) -> bool {
     let user = line.split_once("://").and_then(|(_, rest)| rest.split('/').next()?.split_once('@'));
     user.is_some_and(|(user, _)| user.contains(':')) || line.to_ascii_lowercase().contains("authorization:")
-}
-
-/// With a new `commondir`, git would take its settings and hooks from elsewhere. No mount can forbid one new name.
-pub fn remove_redirections(repositories: &BTreeSet<PathBuf>, warn: fn(&str)) {
-    for file in repositories.iter().map(|directory| directory.join("commondir")) {
-        match fs::remove_file(&file) {
-            Ok(()) => warn(&format!("removed {file:?}, with which the command gave git other settings and hooks")),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => warn(&format!("make sure that there is no {file:?} before you run git: {error}")),
-        }
-    }
 }
 
 /// Below a `.git`, it looks only for protected files, since a run could remove any other.

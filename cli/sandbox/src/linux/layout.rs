@@ -26,8 +26,11 @@ pub struct Layout {
     pub project: PathBuf,
     pub mounts: Mounts,
     pub warnings: BTreeSet<String>,
-    /// The writable directories of git that have no `commondir`.
+    /// The project, and the other paths that the person has made writable.
+    pub writable: Vec<PathBuf>,
+    /// The directories of git whose settings get a private copy.
     pub repositories: BTreeSet<PathBuf>,
+    pub state: State,
     /// The person's own.
     pub home: PathBuf,
     /// No mount may contain one of these.
@@ -52,12 +55,14 @@ impl Layout {
             project: env::current_dir()?,
             mounts: Mounts::default(),
             warnings: BTreeSet::new(),
+            writable: Vec::new(),
             repositories: BTreeSet::new(),
             home,
             reserved: reserved.iter().flat_map(|path| path.canonicalize()).collect(),
-            ever_writable: state.extend(WRITABLE, &[])?,
+            ever_writable: state.ever_writable()?,
+            state,
         };
-        layout.ever_writable.extend([layout.project.clone(), state.directory.clone()]);
+        layout.ever_writable.push(layout.project.clone());
 
         let writable = layout.add_writable(options.write, bubblewrap)?;
         let mut named = writable.clone();
@@ -81,12 +86,13 @@ impl Layout {
         }
         // The next run starts this program outside.
         layout.mounts.protect(&env::current_exe()?);
-        for secret in secrets(options.secrets, &named, found.secrets, &state)? {
+        for secret in secrets(options.secrets, &named, found.secrets, &layout.state)? {
             layout.hide(&secret, &named)?;
         }
 
-        state.extend(WRITABLE, &writable)?;
-        layout.mounts.insert(HOME, Mount::Write(state.home_of(&layout.project)?));
+        layout.state.extend(WRITABLE, &writable)?;
+        layout.mounts.insert(HOME, Mount::Write(layout.state.home_of(&layout.project)?));
+        layout.writable = writable;
         Ok(layout)
     }
 

@@ -51,6 +51,19 @@ impl Mounts {
         }
     }
 
+    /// Shows another directory in place of a writable one.
+    pub fn replace(&mut self, path: &Path, source: PathBuf) {
+        self.pin(path);
+        self.insert(path, Mount::Write(source));
+    }
+
+    /// The mount points whose content outside can't be changed from inside.
+    pub fn unchangeable(&self) -> impl Iterator<Item = &Path> {
+        let others =
+            self.0.iter().filter(|(inside, mount)| !matches!(mount, Mount::Write(source) if source == *inside));
+        others.map(|(inside, _)| inside.as_path())
+    }
+
     pub fn hide(&mut self, path: &Path) {
         self.0.retain(|inside, _| !inside.starts_with(path));
         if self.is_visible(path) {

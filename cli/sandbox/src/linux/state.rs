@@ -1,4 +1,5 @@
-//! What lasts between runs: the projects' homes, and sets of paths. A set is a directory of links, which needs no lock.
+//! What lasts between runs: the projects' homes, the records of runs, and sets of paths. No sandbox sees more of it than
+//! its own home and its copies of git's settings. A set is a directory of links, which needs no lock.
 
 use std::{
     env, fs,
@@ -24,9 +25,21 @@ pub struct State {
 
 impl State {
     pub fn open(home: &Path) -> Result<Self, Error> {
-        let base = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-        let directory = base.unwrap_or_else(|| home.join(".local/state")).join("octelium/sandbox");
-        Ok(Self { directory: make(&directory)? })
+        Ok(Self { directory: make(&location(home))? })
+    }
+
+    /// `None` if this person has never run a sandbox.
+    pub fn existing() -> Option<Self> {
+        Some(Self { directory: location(&env::home_dir()?).canonicalize().ok()? })
+    }
+
+    pub fn runs(&self) -> Result<PathBuf, Error> {
+        make(&self.directory.join("runs"))
+    }
+
+    /// All that any sandbox could write, which includes the homes.
+    pub fn ever_writable(&self) -> Result<Vec<PathBuf>, Error> {
+        Ok([self.extend(WRITABLE, &[])?, vec![self.directory.clone()]].concat())
     }
 
     pub fn home_of(&self, project: &Path) -> Result<PathBuf, Error> {
@@ -47,7 +60,12 @@ impl State {
     }
 }
 
-fn make(directory: &Path) -> Result<PathBuf, Error> {
+fn location(home: &Path) -> PathBuf {
+    let base = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    base.unwrap_or_else(|| home.join(".local/state")).join("octelium/sandbox")
+}
+
+pub fn make(directory: &Path) -> Result<PathBuf, Error> {
     make_private_directory(directory).and_then(|()| directory.canonicalize()).map_err(at(directory))
 }
 

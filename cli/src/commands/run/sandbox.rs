@@ -8,9 +8,9 @@ use std::{
     process::Command,
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use octelium_api::control::CreateTaskResponse;
-use octelium_sandbox::{Bridge, Options, Sandbox};
+use octelium_sandbox::{Bridge, Options, Output, Sandbox};
 
 use super::{
     Arguments, agents, credentials,
@@ -23,6 +23,7 @@ use crate::{output, session::Cluster};
 
 /// A company's rules for these agents, which must also hold inside.
 const MANAGED_SETTINGS: [&str; 2] = [agents::CLAUDE_MANAGED, "/etc/codex"];
+const OUTPUT: Output = Output { note: output::note, warn: output::warning };
 
 /// Whether to confine the command, and what else it gets.
 #[derive(Debug, clap::Args)]
@@ -42,9 +43,24 @@ pub struct Flags {
     env: Vec<String>,
 }
 
+/// `finish sandbox`: does what `run` would have done at its end, had it not been killed.
+///
+/// # Errors
+/// If something could not be searched or disarmed.
+pub fn finish_sandboxes() -> anyhow::Result<()> {
+    let finished = octelium_sandbox::finish(OUTPUT)?;
+    ensure!(!finished.is_incomplete, "git may still run what a sandbox has left; see the warnings above");
+    output::note(&format!("sandboxes finished: {}, still running: {}", finished.ended, finished.running));
+    Ok(())
+}
+
 /// `None` without `--sandbox`. It comes before the task, so that a mistake starts none.
 pub(super) fn prepare(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<Option<Sandbox>> {
     let flags = &arguments.confinement;
+    // Without a sandbox, it matters even more, since the command would run what an earlier one has left.
+    if let Err(error) = octelium_sandbox::finish(OUTPUT) {
+        output::warning(&format!("an earlier sandbox may be unfinished: {:#}", anyhow::Error::from(error)));
+    }
     if !flags.sandbox {
         return Ok(None);
     }
@@ -88,7 +104,7 @@ pub(super) async fn execute(
     let relaying = relay.listen(&socket).with_context(|| format!("cannot listen at {}", socket.display()))?;
     let bridge = Bridge { socket: &socket, ports: &relay.ports() };
     let code = tokio::select! {
-        code = sandbox.run(&command, shared.path(), bridge, output::warning) => code?,
+        code = sandbox.run(&command, shared.path(), bridge, OUTPUT) => code?,
         never = relaying => match never {},
     };
     Ok((code, relay.refused()))

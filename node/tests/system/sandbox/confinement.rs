@@ -20,11 +20,11 @@ use crate::support::{
 };
 
 /// `set -e` ignores a command after `!`.
-const PRELUDE: &str = r#"set -eux; fails() { if ("$@"); then exit 99; fi; }; append() { echo >>"$1"; }
+pub(super) const PRELUDE: &str = r#"set -eux; fails() { if ("$@"); then exit 99; fi; }; append() { echo >>"$1"; }
     git() { command git -c user.name=Ann -c user.email=ann@example.com -c protocol.file.allow=always "$@"; }"#;
 
 /// Runs `before` outside, and from that shell `script` in a sandbox.
-async fn run(person: &Person, before: &str, flags: &str, script: &str) -> Run {
+pub(super) async fn run(person: &Person, before: &str, flags: &str, script: &str) -> Run {
     let outside = format!("{PRELUDE}\n{before}\nset +x; exec \"$0\" run --sandbox {flags} -- sh -c \"$1\"");
     let inside = format!("{PRELUDE}\n{script}");
     output(person.command("sh").args(["-c", &outside]).arg(&person.program).arg(inside)).await
@@ -105,7 +105,7 @@ async fn secrets_in_the_project_are_hidden(person: &Person) {
         fails append login/config.yaml; chmod 0 deep";
     assert_eq!(run(person, before, "--read ~/.local", script).await.ok(), "");
 
-    assert_refused(person, "", "", "Permission denied").await;
+    assert_refused(person, "test -x deep; chmod 0 deep", "", "Permission denied").await;
     assert_refused(person, "chmod 755 deep", "--read deep/node/raft", "is hidden").await;
 }
 
@@ -114,18 +114,19 @@ async fn git_works_but_keeps_its_hooks_and_settings(person: &Person) {
         cd main; git worktree add ../tree; git submodule add ../library libs/one";
     let script = "git commit -m second; git -C libs/one commit --allow-empty -m second; git worktree prune
         for top in .git .git/modules/libs/one; do
-            fails append $top/config; fails append $top/hooks/pre-commit
-            for path in $top $top/config $top/hooks; do fails mv $path $path.old; done
+            git config -f $top/config a.b c; fails append $top/hooks/pre-commit
+            for path in $top $top/octelium-config $top/hooks; do fails mv $path $path.old; done
         done
         fails append libs/one/.git; echo elsewhere >.git/commondir";
     run(person, before, "", script).await.ok();
     assert!(!person.home.join("main/.git/commondir").exists());
 
     let script = "git commit --allow-empty -m third; fails ls ../main/libs
-        for file in .git ../main/.git/config ../main/.git/worktrees/tree/commondir; do fails append $file; done";
+        fails git config a.b; git config a.b c
+        for file in .git ../main/.git/worktrees/tree/commondir; do fails append $file; done";
     run(person, "cd ~/tree", "", script).await.ok();
-    let script = "git commit --allow-empty -m third; fails git config a.b c; fails cat ../../.git/HEAD";
-    run(person, "cd ~/main/libs/one", "", script).await.ok();
+    let script = "git commit --allow-empty -m third; fails git config a.b; fails cat ../../.git/HEAD";
+    run(person, "cd ~/main; fails git config a.b; cd libs/one", "", script).await.ok();
 
     for other in [".git", ".git/worktrees/tree", ".git/modules/libs/one"] {
         assert_refused(person, &format!("cd ~/write; echo gitdir: ../main/{other} >.git"), "", "doesn't point back")

@@ -16,7 +16,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Gives git the person's name, and HTTPS for SSH remotes. As the system's settings, they yield to a repository's.
 pub(super) async fn configure(command: &mut Command, endpoints: &[TaskEndpoint], directory: &Path) -> io::Result<()> {
     let mut lines = vec!["[include]\npath = /etc/gitconfig".to_owned()];
-    // `git push -u` can't save an upstream, since the repository's settings are read-only.
+    // The person's own settings may let a new branch be pushed without an upstream.
     lines.push("[push]\ndefault = current".to_owned());
 
     lines.push("[user]".to_owned());
