@@ -41,6 +41,9 @@ pub enum Error {
         "{0:?} names the repository {1:?}, which doesn't point back; check that file, since a sandbox may have written it"
     )]
     ForeignRepository(PathBuf, PathBuf),
+    /// A port outside is taken or forbidden.
+    #[error("cannot publish at 127.0.0.1:{0}; choose another port with --publish OUTSIDE:INSIDE")]
+    Publish(u16, #[source] io::Error),
     /// The record of a run is damaged, or is that of another version.
     #[error("cannot read {0:?}; finish that sandbox with the version that has started it, or remove the file")]
     Record(PathBuf, #[source] io::Error),

@@ -27,8 +27,19 @@ pub struct Options<'a> {
     pub write: &'a [PathBuf],
     /// Files and directories to hide wherever they lie. They need not exist.
     pub secrets: &'a [PathBuf],
+    /// The ports that this machine's other programs may reach.
+    pub publish: &'a [Port],
     /// Whether to warn if the command can't start a sandbox of its own.
     pub tests_nesting: bool,
+}
+
+/// A port of 127.0.0.1 outside, and the loopback port inside that it leads to.
+#[derive(Debug, Clone, Copy)]
+pub struct Port {
+    /// With 0, the system chooses one.
+    pub outside: u16,
+    /// The command's server listens here.
+    pub inside: u16,
 }
 
 /// Prints messages for the person. The names in them are escaped.
@@ -57,4 +68,6 @@ pub struct Bridge<'a> {
     pub socket: &'a Path,
     /// The ports of 127.0.0.1 inside that lead there.
     pub ports: &'a [u16],
+    /// Further names of 127.0.0.1 inside.
+    pub names: &'a [String],
 }

@@ -1,8 +1,8 @@
 //! Starts `bwrap`, and waits for it.
 //!
 //! `layout.rs` decides what is visible, with `programs.rs`, `git.rs` and `search.rs`. `mounts.rs` turns that into
-//! arguments. `state.rs` knows what earlier runs could write. `init.rs` and `seccomp.rs` run inside.
-//! `record.rs` keeps the `inventory.rs` of a run's start, with which `disarm.rs` compares that of its end.
+//! arguments. `state.rs` knows what earlier runs could write. `init.rs` and `seccomp.rs` run inside, and `ports.rs`
+//! on both sides. `record.rs` keeps the `inventory.rs` of a run's start, with which `disarm.rs` compares that of its end.
 //! They reach the project only through `files.rs`.
 
 mod disarm;
@@ -12,6 +12,7 @@ mod init;
 mod inventory;
 mod layout;
 mod mounts;
+mod ports;
 mod programs;
 mod record;
 mod search;
@@ -43,7 +44,7 @@ use tokio::{
 };
 
 pub use self::{init::init, record::finish};
-use self::{layout::Layout, mounts::Mount, record::Run};
+use self::{layout::Layout, mounts::Mount, ports::Published, record::Run};
 use crate::{Bridge, Error, HOME, Options, Output};
 
 /// `PATH` isn't searched, since it may lead into the project.
@@ -55,6 +56,7 @@ const ISOLATION: [&str; 6] =
 pub struct Sandbox {
     bubblewrap: PathBuf,
     layout: Layout,
+    published: Vec<Published>,
     tests_nesting: bool,
 }
 
@@ -62,12 +64,13 @@ impl Sandbox {
     /// Decides what is visible, and creates the project's home.
     ///
     /// # Errors
-    /// If bubblewrap is missing, or a path can't be shown safely.
+    /// If bubblewrap is missing, a path can't be shown safely, or a port is taken.
     pub fn new(options: &Options) -> Result<Self, Error> {
         let bubblewrap =
             BUBBLEWRAP.iter().flat_map(fs::canonicalize).find(|file| is_protected(file)).ok_or(Error::NoBubblewrap)?;
         let layout = Layout::new(options, &bubblewrap)?;
-        Ok(Self { bubblewrap, layout, tests_nesting: options.tests_nesting })
+        let published = options.publish.iter().map(Published::bind).collect::<Result<_, _>>()?;
+        Ok(Self { bubblewrap, layout, published, tests_nesting: options.tests_nesting })
     }
 
     /// Returns the command's exit code. It gets only the variables that were set on it, and may read `shared`.
@@ -85,6 +88,7 @@ impl Sandbox {
     ) -> Result<i32, Error> {
         let run = Run::begin(&mut self.layout)?;
         self.layout.warnings.iter().for_each(|warning| (output.warn)(warning));
+        self.published.iter().for_each(|port| (output.note)(&port.to_string()));
 
         let code = self.confine(command, shared, bridge).await;
         if let Err(error) = run.end(&self.layout.state, output) {
@@ -102,7 +106,7 @@ impl Sandbox {
         self.show(bridge.socket, init::RELAY)?;
         self.show(&control, init::CONTROL)?;
         self.show(&env::current_exe()?, init::PROGRAM)?;
-        for (name, text) in generated_files() {
+        for (name, text) in generated_files(bridge.names) {
             let file = directory.path().join(name);
             fs::write(&file, text)?;
             self.show(&file, Path::new("/etc").join(name))?;
@@ -114,7 +118,7 @@ impl Sandbox {
             accepted = listener.accept() => accepted?,
             _ = child.wait() => return Err(Error::NotConfined),
         };
-        drop(listener);
+        let _forwarding = ports::publish(self.published.drain(..), listener);
         let status = tokio::select! {
             status = child.wait() => status?,
             Err(error) = supervise(connection, signals) => {
@@ -164,11 +168,12 @@ fn is_protected(program: &Path) -> bool {
 }
 
 /// The files of `/etc` that differ inside. Some programs take the home from `passwd`.
-fn generated_files() -> [(&'static str, String); 3] {
+fn generated_files(names: &[String]) -> [(&'static str, String); 3] {
     let user = getuid().as_raw();
     let group = getgid().as_raw();
+    let further: String = names.iter().map(|name| format!("127.0.0.1 {name}\n")).collect();
     [
-        ("hosts", "127.0.0.1 localhost sandbox\n::1 localhost\n".into()),
+        ("hosts", format!("127.0.0.1 localhost sandbox\n::1 localhost\n{further}")),
         ("passwd", format!("sandbox:x:{user}:{group}:sandbox:{HOME}:/bin/sh\n")),
         ("group", format!("sandbox:x:{group}:\n")),
     ]

@@ -76,7 +76,7 @@ impl Cluster {
         let node = Node::start(&config).await.unwrap();
         let [http, https] =
             [false, true].map(|tls| node.addresses.iter().find(|listen| listen.is_tls == tls).unwrap().address);
-        let anonymous = Api::anonymous(https, &node.ca_file, &format!("octelium-api.{DOMAIN}"));
+        let anonymous = Api::anonymous(https, &node.ca_file, &format!("octelium-api.{}", config.domain));
         let api = anonymous.log_in(node.root_token.as_deref().unwrap()).await;
         Self { node, api, http, https, directory }
     }

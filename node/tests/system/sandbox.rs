@@ -2,5 +2,6 @@
 
 mod confinement;
 mod ending;
+mod ports;
 mod push;
 mod relay;

@@ -7,13 +7,11 @@ use std::{
     fs::{self, File},
     io::{self, ErrorKind},
     mem::ManuallyDrop,
-    net::Ipv4Addr,
     os::{
         fd::RawFd,
         unix::{ffi::OsStrExt, process::ExitStatusExt},
     },
     process::{self, Command, ExitStatus},
-    time::Duration,
 };
 
 use nix::{
@@ -26,18 +24,19 @@ use nix::{
 };
 use rustix::process::{DumpableBehavior, WaitOptions, set_dumpable_behavior, wait};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional_with_sizes},
-    net::{TcpListener, TcpStream, UnixStream},
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::UnixStream,
     task::{JoinSet, spawn_blocking},
 };
 
-use super::{seccomp, with_signal_mask};
+use super::{ports, seccomp, with_signal_mask};
 use crate::HOME;
 
 /// The name by which this program knows that it is the first process.
 pub const PROGRAM: &str = "/run/sandbox/init";
 pub const RELAY: &str = "/run/sandbox/relay";
-/// The socket of the process outside. One byte from there permits the start, and one in return confirms it.
+/// The socket of the process outside. One byte from there permits the start, and one in return confirms it. Later
+/// connections serve published ports.
 pub const CONTROL: &str = "/run/sandbox/control";
 /// The variable with the bridge's ports.
 pub const PORTS: &str = "PORTS";
@@ -49,11 +48,7 @@ pub const VARIABLE_PREFIX: &str = "COMMAND_";
 pub const FORWARDED: [Signal; 6] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
 
-/// For each port. Further ones wait.
-const CONNECTIONS_MAX: usize = 512;
 const OPEN_FILES: u64 = 16_384;
-const BUFFER_BYTES: usize = 64 * 1024;
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The exit codes of shells.
 const CANNOT_RUN: i32 = 126;
 const NOT_FOUND: i32 = 127;
@@ -118,8 +113,9 @@ async fn run(mut command: Command, warn: fn(&str)) -> io::Result<i32> {
     let mut bridges = JoinSet::new();
     for port in env::var(PORTS).unwrap_or_default().split_whitespace() {
         let port: u16 = port.parse().map_err(io::Error::other)?;
-        bridges.spawn(bridge(TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?));
+        bridges.spawn(ports::bridge(port).await?);
     }
+    bridges.spawn(ports::receive());
 
     let mask: SigSet = FORWARDED.into_iter().chain([Signal::SIGCHLD]).collect();
     mask.thread_block()?;
@@ -166,23 +162,4 @@ fn wait_for(command: Pid, blocked: &SigSet) -> io::Result<i32> {
             kill(command, Signal::try_from(signal.ssi_signo.cast_signed())?)?;
         }
     }
-}
-
-async fn bridge(listener: TcpListener) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((connection, _)) => drop(connections.spawn(forward(connection))),
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
-            },
-        }
-    }
-}
-
-async fn forward(mut connection: TcpStream) -> io::Result<()> {
-    connection.set_nodelay(true)?;
-    let mut relay = UnixStream::connect(RELAY).await?;
-    copy_bidirectional_with_sizes(&mut connection, &mut relay, BUFFER_BYTES, BUFFER_BYTES).await.map(drop)
 }

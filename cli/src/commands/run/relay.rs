@@ -12,7 +12,14 @@ mod headers;
 mod refusal;
 mod targets;
 
-use std::{collections::BTreeMap, convert::Infallible, io, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context;
 use hyper::header::HeaderValue;
@@ -78,7 +85,14 @@ impl Relay {
 
     /// The ports of 127.0.0.1 that must lead to the socket.
     pub fn ports(&self) -> Vec<u16> {
-        [PROXY_PORT].into_iter().chain(self.0.targets.ports.values().copied()).collect()
+        let Targets { ports, local_ports, .. } = &self.0.targets;
+        let unique: BTreeSet<_> = [&PROXY_PORT].into_iter().chain(ports.values()).chain(local_ports).collect();
+        unique.into_iter().copied().collect()
+    }
+
+    /// The names that must resolve to 127.0.0.1.
+    pub fn local_names(&self) -> &[String] {
+        &self.0.targets.local_names
     }
 
     /// Where a program reaches a Service without a proxy or a CA. One with `egress` has no such origin.

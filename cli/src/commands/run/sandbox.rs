@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use octelium_api::control::CreateTaskResponse;
-use octelium_sandbox::{Bridge, Options, Output, Sandbox};
+use octelium_sandbox::{Bridge, Options, Output, Port, Sandbox};
 
 use super::{
     Arguments, agents, credentials,
@@ -41,6 +41,17 @@ pub struct Flags {
     /// Pass this variable into the sandbox, or set it there. Repeatable
     #[arg(long, value_name = "NAME[=VALUE]", requires = "sandbox")]
     env: Vec<String>,
+    /// Let this machine reach a server in the sandbox, at 127.0.0.1 and the same port or OUTSIDE. Repeatable
+    #[arg(long, value_name = "[OUTSIDE:]PORT", requires = "sandbox", value_parser = port)]
+    publish: Vec<Port>,
+}
+
+fn port(text: &str) -> Result<Port, &'static str> {
+    let (outside, inside) = text.split_once(':').unwrap_or((text, text));
+    match (outside.parse(), inside.parse()) {
+        (Ok(outside), Ok(inside @ 1..)) => Ok(Port { outside, inside }),
+        _ => Err("expected a port such as 3000, or two such as 8080:3000; the address is always 127.0.0.1"),
+    }
 }
 
 /// `finish sandbox`: does what `run` would have done at its end, had it not been killed.
@@ -73,6 +84,7 @@ pub(super) fn prepare(cluster: &Cluster, arguments: &Arguments) -> anyhow::Resul
         read: &read,
         write: &flags.write,
         secrets: &credentials::paths(cluster),
+        publish: &flags.publish,
         tests_nesting: arguments.is_known_agent(),
     };
     Ok(Some(Sandbox::new(&options)?))
@@ -102,7 +114,7 @@ pub(super) async fn execute(
 
     let socket = shared.path().join("relay");
     let relaying = relay.listen(&socket).with_context(|| format!("cannot listen at {}", socket.display()))?;
-    let bridge = Bridge { socket: &socket, ports: &relay.ports() };
+    let bridge = Bridge { socket: &socket, ports: &relay.ports(), names: relay.local_names() };
     let code = tokio::select! {
         code = sandbox.run(&command, shared.path(), bridge, OUTPUT) => code?,
         never = relaying => match never {},

@@ -29,9 +29,9 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), pem })
     }
 
-    /// Accepts one connection as `host`. A new certificate costs less than the handshake.
-    pub fn acceptor(&self, host: &str) -> anyhow::Result<TlsAcceptor> {
-        let mut params = CertificateParams::new([host.to_owned()])?;
+    /// Accepts one connection as any of `hosts`. A new certificate costs less than the handshake.
+    pub fn acceptor(&self, hosts: &[String]) -> anyhow::Result<TlsAcceptor> {
+        let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name.push(DnType::CommonName, "Octelium sandbox");
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -68,6 +68,10 @@ pub async fn serve(shared: Arc<Shared>, mut stream: Box<dyn Io>) -> anyhow::Resu
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
     builder.preserve_header_case(true).max_headers(HEADERS_MAX).max_buf_size(BUFFER_BYTES_MAX);
 
+    if !shared.targets.local_names.is_empty() {
+        stream = timeout(IDLE_TIMEOUT, Box::pin(accept_tls(&shared, &shared.targets.local_names, stream))).await??;
+    }
+
     let mut tunnel = None;
     loop {
         let connection = Connection { shared: shared.clone(), client: Client::default(), tunnel, switch: None };
@@ -79,7 +83,8 @@ pub async fn serve(shared: Arc<Shared>, mut stream: Box<dyn Io>) -> anyhow::Resu
         let switch = parts.service.0.lock().await.switch.take();
         match switch {
             Some(Switch::Tunnel(host)) => {
-                stream = timeout(IDLE_TIMEOUT, Box::pin(open_tunnel(&shared, &host, stream))).await??;
+                let names = [host.without_port().to_owned()];
+                stream = timeout(IDLE_TIMEOUT, Box::pin(accept_tls(&shared, &names, stream))).await??;
                 tunnel = Some(host);
             }
             Some(Switch::Upgrade(upgraded)) => {
@@ -96,14 +101,15 @@ pub async fn serve(shared: Arc<Shared>, mut stream: Box<dyn Io>) -> anyhow::Resu
     }
 }
 
-async fn open_tunnel(shared: &Shared, host: &Host, mut stream: Box<dyn Io>) -> anyhow::Result<Box<dyn Io>> {
+/// Ends TLS as any of `hosts`, if the stream begins with a handshake.
+async fn accept_tls(shared: &Shared, hosts: &[String], mut stream: Box<dyn Io>) -> anyhow::Result<Box<dyn Io>> {
     let first = stream.read_u8().await?;
     let stream = prepend(vec![first], stream);
     // Node asks for a tunnel for plain HTTP too.
     if first != HANDSHAKE_RECORD {
         return Ok(stream);
     }
-    let acceptor = shared.authority.acceptor(host.without_port())?;
+    let acceptor = shared.authority.acceptor(hosts)?;
     Ok(Box::new(acceptor.accept(stream).await?))
 }
 

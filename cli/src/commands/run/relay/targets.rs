@@ -12,6 +12,9 @@ use octelium_api::{control::TaskEndpoint, origin::Origin};
 use super::{PROXY_PORT, address::Host, gateway::Gateway};
 use crate::{UsageError, channel, config::Settings, output};
 
+/// Lower ports need a privilege that the sandbox lacks.
+const PORT_MIN: u16 = 1024;
+
 /// Where the requests for one host go.
 #[derive(Clone)]
 pub struct Target {
@@ -29,6 +32,10 @@ pub struct Targets {
     by_host: HashMap<Host, Target>,
     /// The loopback port of each Service without `egress`.
     pub ports: BTreeMap<String, u16>,
+    /// The Services' hosts below `.localhost`. Programs dial them without the proxy, since `NO_PROXY` has `localhost`.
+    pub local_names: Vec<String>,
+    /// The ports of those hosts.
+    pub local_ports: Vec<u16>,
 }
 
 impl Targets {
@@ -65,6 +72,10 @@ impl Targets {
                 targets.add_port(target.clone())?;
                 let inner_origin = Some(endpoint.origin.clone());
                 targets.claim(Host::new(&public.host, public.port), Target { inner_origin, ..target })?;
+                if let Some(port @ PORT_MIN..) = public.port.filter(|_| public.host.ends_with(".localhost")) {
+                    targets.local_names.push(public.host.to_string());
+                    targets.local_ports.push(port);
+                }
             }
         }
         Ok(targets)
