@@ -18,6 +18,7 @@ mod ollama;
 mod properties;
 mod providers_members;
 mod random;
+mod reach;
 mod reasoning;
 mod replays;
 mod requests;
