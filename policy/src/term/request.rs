@@ -77,7 +77,11 @@ pub(super) fn writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, Eval
             && is(&Access::Grpc(GrpcField::Method), input, budget, changes)?);
     }
     let is_inference = |operation: &str| !operation.starts_with("MANAGE_") && operation != "OPERATION_UNSET";
-    if is(&Access::Llm(LlmField::Operation), input, budget, is_inference)? {
+    // Creating these counts as generation, but has the provider keep something for a fee.
+    let is_storage = |route: &str| matches!(route, "CACHES" | "CONTAINERS");
+    if is(&Access::Llm(LlmField::Operation), input, budget, is_inference)?
+        && !is(&Access::Llm(LlmField::Route), input, budget, is_storage)?
+    {
         return Ok(false);
     }
     if is(&Access::A2a(A2aField::Method), input, budget, |method| A2A_READS.contains(&method))? {

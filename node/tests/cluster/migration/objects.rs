@@ -12,6 +12,7 @@ use crate::support::{
         exchange::Exchange,
         model, with,
     },
+    manifest::resource,
     until,
     upstream::{Reply, Seen, Upstream, answer},
 };
@@ -254,4 +255,26 @@ async fn containers_files_and_caches_are_owned_and_charged() {
         until(path, async || setup.provider.seen().into_iter().find(is_deletion)).await;
     }
     setup.refuses(chunk(&upload), "UNAUTHENTICATED").await;
+}
+
+#[tokio::test]
+async fn a_read_only_caller_uses_a_cache_but_pays_for_no_storage() {
+    let setup = Setup { gateway: Gateway::start().await, provider: Upstream::start(provider).await };
+    setup.serve(&["CONTAINERS", "CACHES"]).await;
+    let name = text(&*setup.ann(new_cache(json!({}))).await, "/name");
+    let path = format!("/v1beta/{name}");
+
+    let reading = resource("Policy", "reading", json!({ "require": [{ "readOnly": true }] }));
+    let staff = resource("Group", "staff", json!({ "authorization": { "policies": ["reading"] } }));
+    setup.gateway.apply(&[reading, staff]).await;
+
+    let container = post_json("ai", "/v1/containers", r#"{"name": "own"}"#);
+    for call in [container, new_cache(json!({})), lifetime(&path, "7200s"), Call::new("DELETE", "ai", &path)] {
+        setup.refuses(call.token(&setup.gateway.ann), "DENIED").await;
+    }
+    let ask = Format::Gemini.ask("fast").with(json!({ "cachedContent": name })).anonymous();
+    for call in [get("ai", &path), get("ai", "/v1/containers"), ask] {
+        let answer = setup.ann(call).await;
+        assert_eq!(answer.status, 200, "{}", answer.text());
+    }
 }
