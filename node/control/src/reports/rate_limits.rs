@@ -396,6 +396,7 @@ impl Selector {
     /// A key with a name in place of its uid. A rotated API key goes by its latest Session.
     fn readable(state: &State, key: &str) -> String {
         match key.split_once(':') {
+            Some(("secret", key)) => format!("secret:{}", Self::readable(state, key)),
             Some(("user", uid)) => format!("user:{}", name_of(state, Kind::User, uid)),
             Some(("session", hex)) => {
                 let uid = Uuid::try_parse(hex).map_or_else(|_| hex.to_owned(), |uid| uid.to_string());

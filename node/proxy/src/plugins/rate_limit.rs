@@ -50,6 +50,11 @@ pub(crate) async fn spend(
     limit: &RateLimit,
     key: &str,
 ) -> Spent {
+    // A secret's conversations count when they open, so secrets have a counter of their own. A slot is free again by then.
+    let is_apart = request.protocol.asks_for_client_secret() && limit.mode != Mode::Concurrent;
+    let key_of_secrets = is_apart.then(|| ["secret:", key].concat());
+    let key = key_of_secrets.as_deref().unwrap_or(key);
+
     let owner = || super::owner(route, session, request).of_shadow(limit.is_shadow);
     let counter = match limit.mode {
         Mode::Strict => CounterId::new(&route.reference.uid, &limit.counter, key, limit.window),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use octelium_api::user::approval;
+use octelium_llm::Endpoint;
 use octelium_policy::{A2aField, EvalError, LlmField, McpField, Value};
 
 use super::Protocol;
@@ -15,6 +16,15 @@ impl Protocol {
         match self {
             Self::Llm(call) => Some(&call.rate_limits),
             Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => None,
+        }
+    }
+
+    /// Whether it only asks for the token with which a browser makes the real request.
+    #[inline]
+    pub(crate) fn asks_for_client_secret(&self) -> bool {
+        match self {
+            Self::Llm(call) => call.route.as_ref().is_some_and(|route| route.endpoint == Endpoint::ClientSecret),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Client secrets: what they open, and how long they count as tasks.
 
-use octelium_api::control::{ListTasksRequest, Task};
+use octelium_api::control::{ListRateLimitsRequest, ListTasksRequest, RateLimitSelector, Task};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -141,4 +141,31 @@ async fn opens_nothing_else(gateway: &Gateway) {
     let two_keys = format!("{value}, openai-insecure-api-key.{}", gateway.bob);
     assert_eq!(open(gateway, REALTIME, &two_keys).await.unwrap_err().0, 401);
     assert_eq!(open(gateway, LIVE, &value).await.unwrap_err().0, 400);
+}
+
+#[tokio::test]
+async fn a_rate_limit_counts_a_browsers_conversation_once_and_its_secret_apart() {
+    let gateway = Gateway::start().await;
+    let provider = Provider::start().await;
+    let limit = json!({ "limit": 2, "window": { "days": 1 }, "key": { "perUser": true } });
+    let plugin = json!({ "name": "two", "condition": { "matchAny": true }, "rateLimit": limit });
+    gateway.apply(&[provider.service(&gateway, "ai", json!({ "plugins": [plugin] }))]).await;
+
+    let first = create(&gateway, &gateway.ann, json!({})).await;
+    let second = create(&gateway, &gateway.ann, json!({})).await;
+    assert_eq!(gateway.call(request(&gateway.ann, json!({}))).await.code(), "RATE_LIMITED");
+    for secret in [&first, &second] {
+        let _caller = open(&gateway, REALTIME, &secret.value).await.unwrap();
+        provider.accept().await;
+    }
+    for key in [&first.value, &gateway.ann] {
+        assert_eq!(open(&gateway, REALTIME, key).await.unwrap_err().0, 429);
+    }
+
+    let selector = RateLimitSelector { key: "user:ann".to_owned(), ..RateLimitSelector::default() };
+    let question = ListRateLimitsRequest { selector: Some(selector), ..ListRateLimitsRequest::default() };
+    let listed = gateway.api.control().list_rate_limits(question).await.unwrap().into_inner().rate_limits;
+    let mut keys = Vec::from_iter(listed.into_iter().map(|counter| counter.key));
+    keys.sort_unstable();
+    assert_eq!(keys, ["secret:user:ann", "user:ann"]);
 }
