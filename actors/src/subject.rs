@@ -80,7 +80,7 @@ struct TaskOverlay {
 
 impl TaskOverlay {
     fn value(&self) -> Value {
-        let mut status = Status { task: self.link.as_ref().map(|link| link.grant.clone()), ..Status::default() };
+        let mut status = Status { task: self.link.as_deref().map(TaskLink::for_rules), ..Status::default() };
         set_marks(&mut status, &self.marks);
         let own = Value::from_object(&Object::Session(Session { status: Some(status), ..Session::default() }));
         let mut replaced = members_of(status_of(&own));

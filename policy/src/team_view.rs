@@ -26,7 +26,7 @@ const SHOWN: [(&str, &str); 4] = [
         "spec.state spec.expiresAt status.type status.userRef status.deviceRef status.credentialRef status.isBrowser \
          status.isConnected status.isLocked status.oauthClient status.proof.identityProviderRef status.proof.issuer \
          status.proof.aal status.proof.aalAt status.proof.at status.proof.vouchedAt status.scopes status.lastUsedAt \
-         status.task.name status.marks status.task.actorRef \
+         status.task.name status.marks status.task.actorRef status.task.voiceSession \
          status.connection.type status.connection.startedAt status.connection.addresses",
     ),
     (

@@ -47,6 +47,14 @@ pub struct TaskLink {
     pub(super) voice_session: Option<Box<str>>,
 }
 
+impl TaskLink {
+    /// `ctx.session.status.task`. Any task may call itself `voice`, so rules know a client secret by a stand-in for its settings.
+    pub(crate) fn for_rules(&self) -> status::Task {
+        let stand_in = if self.voice_session.is_some() { "{}" } else { "" };
+        status::Task { voice_session: stand_in.to_owned(), ..self.grant.clone() }
+    }
+}
+
 /// What the entry of a task has beyond others.
 pub struct TaskEntry {
     chain: Box<[Arc<TaskLink>]>,

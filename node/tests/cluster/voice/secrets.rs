@@ -169,3 +169,30 @@ async fn a_rate_limit_counts_a_browsers_conversation_once_and_its_secret_apart()
     keys.sort_unstable();
     assert_eq!(keys, ["secret:user:ann", "user:ann"]);
 }
+
+#[tokio::test]
+async fn the_manuals_approval_for_tasks_holds_back_agents_and_not_browsers() {
+    let gateway = Gateway::start().await;
+    let provider = Provider::start().await;
+    let mut service = provider.service(&gateway, "ai", json!({}));
+    gateway.apply(std::slice::from_ref(&service)).await;
+    let agent = gateway.api.task(&gateway.ann, json!({ "name": "voice" })).await;
+    let of_agent = create(&gateway, &agent.token, json!({})).await;
+
+    let (_, recipe) = include_str!("../../../../docs/src/tasks.md").split_once("`{when: '").unwrap();
+    let (when, _) = recipe.split_once("', approval: {}}`").unwrap();
+    service["spec"]["require"] = json!([{ "when": when, "approval": {} }]);
+    gateway.apply(&[service]).await;
+
+    let secret = create(&gateway, &gateway.ann, json!({})).await;
+    let mut caller = open(&gateway, REALTIME, &secret.value).await.unwrap();
+    let (_, mut server) = provider.accept().await;
+    assert_eq!(server.next().await["session"]["instructions"], "Be brief.");
+    server.pass(&events::created("one"), &mut caller).await;
+
+    assert_eq!(gateway.call(request(&agent.token, json!({}))).await.code(), "APPROVAL_REQUIRED");
+    for key in [&agent.token, &of_agent.value] {
+        let (_, refusal) = open(&gateway, REALTIME, key).await.unwrap_err();
+        assert!(refusal.starts_with("APPROVAL_REQUIRED"), "{refusal}");
+    }
+}
