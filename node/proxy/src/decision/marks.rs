@@ -2,6 +2,8 @@
 //!
 //! A request is [prepared](prepare) before each decision, and [commits](commit) before anything serves it.
 
+pub(crate) mod kept;
+
 use std::{pin::Pin, sync::Arc};
 
 use octelium_actors::{access, context_of, marks, router::Route, sessions::SessionEntry};

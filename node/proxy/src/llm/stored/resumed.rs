@@ -2,19 +2,16 @@
 //!
 //! What never changes has its maker's marks in its ID. A conversation grows, so a table has the marks of all who added to it.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible};
 
 use http::Method;
-use octelium_actors::{
-    router::Route,
-    stored::tables::{Marked, Tables},
-};
+use octelium_actors::{router::Route, stored::tables::Marked};
 use octelium_llm::{Endpoint, references};
 
-use super::{Opened, Owner, conversation, provenance, request::REFERENCES_MAX};
+use super::{Opened, Owner, conversation, request::REFERENCES_MAX};
 use crate::{
     Proxy,
-    decision::marks,
+    decision::marks::{self, kept},
     exchange::Exchange,
     inbound::body,
     llm::Call,
@@ -53,12 +50,9 @@ fn has_references(call: &Call) -> bool {
 /// Whether [`inherit`] is worth calling.
 pub(in crate::llm) fn may_inherit(proxy: &Proxy, call: &Call, exchange: &Exchange) -> bool {
     let Some(session) = exchange.session() else { return false };
-    let records = &proxy.records;
     let may_resume =
         has_references(call) || id_in_path(call, exchange).is_some() || agent_sessions(exchange).next().is_some();
-    may_resume
-        && Tables { state: &records.replica.state(), sealing: &records.sealing, owner: &session.user.reference.uid }
-            .has_marks()
+    may_resume && kept::may_exist(proxy, session)
 }
 
 /// Gives the caller the marks of all that its request names, before rules see it.
@@ -80,11 +74,11 @@ pub(in crate::llm) async fn mark_conversations(
     exchange: &Exchange,
 ) -> Result<(), Rejection> {
     let writer = exchange.session().filter(|_| exchange.request.method == Method::POST);
-    let Some(session) = writer.and_then(|session| provenance::if_marked(proxy, session)) else { return Ok(()) };
+    let Some(session) = writer.and_then(|session| kept::if_marked(proxy, session)) else { return Ok(()) };
 
     let conversations = Resumed::find(proxy, route, call, exchange).await?.conversations;
     if !conversations.is_empty() {
-        provenance::store_marks(proxy, &session, &conversations).await?;
+        kept::store(proxy, &session, Marked::Conversation, &conversations).await?;
     }
     Ok(())
 }
@@ -150,21 +144,7 @@ impl Resumed {
     pub async fn pass_marks(self, proxy: &Proxy, exchange: &mut Exchange) -> Result<(), Rejection> {
         let is_empty = self.mark_sets.is_empty() && self.conversations.is_empty();
         let Some(session) = exchange.session().filter(|_| !is_empty) else { return Ok(()) };
-        let records = &proxy.records;
-        let read = || {
-            let state = records.replica.state();
-            let tables = Tables { state: &state, sealing: &records.sealing, owner: &session.user.reference.uid };
-            tables.marks_of(&(&tables.mark_sets(Marked::Conversation, &self.conversations) | &self.mark_sets))
-        };
-
-        let mut names = read();
-        if names.is_none() {
-            proxy.built_in.catch_up_marks().await?;
-            names = read();
-        }
-        let cause = "this request resumes something whose marks the cluster no longer knows; begin a new conversation";
-        let names = names.ok_or_else(|| Rejection::new(Code::MarkRefused, cause))?;
-        let due: Vec<Arc<str>> = names.into_iter().map(Arc::from).collect();
+        let due = kept::read(proxy, session, Marked::Conversation, &self.conversations, &self.mark_sets).await?;
         Box::pin(marks::inherit(proxy, exchange, &due)).await
     }
 }
