@@ -21,6 +21,8 @@ pub enum Marked {
     Task,
     /// An agent's session, or a provider's conversation or container.
     Conversation,
+    /// A task or context at an A2A agent. Each message may add one, so they would crowd conversations out of a shared table.
+    A2a,
 }
 
 impl Marked {
@@ -28,6 +30,7 @@ impl Marked {
         match self {
             Self::Task => "task-marks",
             Self::Conversation => "conversation-marks",
+            Self::A2a => "a2a-marks",
         }
     }
 }

@@ -95,7 +95,7 @@ keyspace! {
     /// Files and batches at providers, by their owners, and each owner's tables of marks and costs in the same form.
     STORED = "stored-object/", Backup, Added {
         level: Level::OWNERS,
-        bound: "2 MiB for each User, and 64 to 512 MiB in all, by memory; also 512 KiB of tables for each User",
+        bound: "2 MiB for each User, and 64 to 512 MiB in all, by memory; also 640 KiB of tables for each User",
         expiry: "by the leader: with the file, 30 days after a batch began, or within 7 days of its User or Service",
     };
 

@@ -1,10 +1,12 @@
-//! Serves an A2A agent, and keeps its callers' tasks apart without storing anything (`docs/src/a2a.md`).
+//! Serves an A2A agent, and keeps its callers' tasks apart without storing them (`docs/src/a2a.md`).
 //!
 //! [`admit`] reads a request for the rules. [`send`] opens its [`ids`] and forwards it, and [`response`] and [`stream`] seal those
-//! that come back. [`refusal`] writes errors, and [`record`] the access record. The format itself is `octelium_a2a`.
+//! that come back. [`marks`] follow the IDs. [`refusal`] writes errors, and [`record`] the access record. The format itself is
+//! `octelium_a2a`.
 
 pub(crate) mod admit;
 mod ids;
+mod marks;
 pub(crate) mod record;
 pub(crate) mod refusal;
 mod response;
@@ -24,7 +26,7 @@ use octelium_api::a2a::CARD_METHOD;
 use octelium_http::{Body, Detail, Response, memory::SMALL_BYTES_MAX};
 use octelium_plugins::{Reservation, buffer};
 
-use self::ids::OwnedIds;
+use self::{ids::OwnedIds, marks::Tracker};
 use crate::{
     RouteContext,
     decision::{approval, in_flight},
@@ -102,7 +104,7 @@ fn counted(copy: Bytes, reserve: impl FnOnce() -> Box<dyn Reservation>) -> Resul
 /// Refuses what [`send`] would refuse, before anybody is asked to approve it.
 pub(crate) async fn review(cx: RouteContext<'_>, call: &Call, exchange: &Exchange) -> Result<(), Rejection> {
     let Some(request) = call.request.get() else { return Ok(()) };
-    let mut ids = OwnedIds::of(cx, exchange, request).await?;
+    let mut ids = OwnedIds::of(cx.proxy, cx.route, exchange, request).await?;
     request.open(&mut ids).map(drop).map_err(|fault| call.refuse(&fault))
 }
 
@@ -122,7 +124,7 @@ pub(crate) async fn send(
         return Box::pin(fetch_card(cx, &call, exchange, config)).await;
     };
 
-    let mut ids = OwnedIds::of(cx, exchange, request).await?;
+    let mut ids = OwnedIds::of(cx.proxy, cx.route, exchange, request).await?;
     let mut opened = request.open(&mut ids).map_err(|fault| call.refuse(&fault))?;
     if opened.as_ptr() != request.bytes().as_ptr() {
         opened = counted(opened, || body::reserve(&exchange.request))?;
@@ -135,12 +137,24 @@ pub(crate) async fn send(
         return Box::pin(fetch_card(cx, &call, exchange, config)).await;
     }
 
+    let tracker = Tracker::of(cx.proxy, exchange, request);
+    if let Some(tracker) = &tracker {
+        tracker.before_sending(&ids, request).await?;
+    }
+
     let mut response = forward(cx, exchange, config).await?;
     call.is_sent.set(is_message(request.method));
     if request.method.is_streaming() && response.headers.has_media_type(EVENTS) {
-        stream::seal(call.clone(), exchange, ids, &mut response)?;
-    } else {
-        response::seal(&call, exchange, request, ids, &mut response).await?;
+        stream::seal(call.clone(), exchange, ids, tracker, &mut response)?;
+        return Ok(response);
+    }
+
+    response::seal(&call, exchange, request, ids, &mut response).await?;
+    let tracker = tracker.filter(|tracker| tracker.is_due(&call.summary.borrow()));
+    if let Some(tracker) = tracker {
+        let ids = OwnedIds::of(cx.proxy, cx.route, exchange, request).await?;
+        let names = ids.names_in_table(&call.summary.borrow());
+        Box::pin(tracker.pass(&exchange.request, &names)).await?;
     }
     Ok(response)
 }

@@ -247,7 +247,7 @@ pub(crate) async fn read_body(
                 return Ok(());
             }
         }
-        Protocol::A2a(call) => Box::pin(a2a::admit::read(call.clone(), exchange)).await?,
+        Protocol::A2a(call) => Box::pin(a2a::admit::read(call.clone(), proxy, exchange, route)).await?,
         Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) => {}
     }
     if route.mode == Mode::Grpc {

@@ -2,6 +2,7 @@
 
 mod cards;
 mod controls;
+mod marks;
 mod ownership;
 mod settings;
 mod streams;

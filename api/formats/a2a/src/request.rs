@@ -79,6 +79,11 @@ impl Request {
         self.own(kind).text().filter(|id| !id.is_empty())
     }
 
+    /// All its IDs as the caller knows them, those of the tasks that it refers to included.
+    pub fn all_shown(&self) -> impl Iterator<Item = (IdKind, Cow<'_, str>)> {
+        self.ids().filter_map(|(kind, value)| Some((kind, value.text().filter(|id| !id.is_empty())?)))
+    }
+
     /// The body for the agent.
     ///
     /// # Errors

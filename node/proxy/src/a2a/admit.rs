@@ -8,13 +8,14 @@ use std::{
 
 use http::Method;
 use octelium_a2a::{Fault, Request};
-use octelium_actors::router::a2a::A2aService;
+use octelium_actors::router::{Route, a2a::A2aService};
 use octelium_api::a2a::CARD_PATH;
 use octelium_http::Detail;
 use octelium_plugins::path;
 
-use super::{Call, JSON, MESSAGE_BYTES_MAX, advise, is_message};
+use super::{Call, JSON, MESSAGE_BYTES_MAX, advise, is_message, marks};
 use crate::{
+    Proxy,
     exchange::{self, Exchange},
     inbound::body,
     protocol::Protocol,
@@ -38,8 +39,14 @@ pub(crate) fn recognize(request: &mut exchange::Request, service: &Arc<A2aServic
     }));
 }
 
-/// Reads the request of an authenticated caller. Its IDs stay sealed for rules, plugins and approvers.
-pub(crate) async fn read(call: Rc<Call>, exchange: &mut Exchange) -> Result<(), Rejection> {
+/// Reads the request of an authenticated caller. Its IDs stay sealed for rules, plugins and approvers. A rehearsal has no
+/// `proxy`, and inherits no marks.
+pub(crate) async fn read(
+    call: Rc<Call>,
+    proxy: Option<&Proxy>,
+    exchange: &mut Exchange,
+    route: &Route,
+) -> Result<(), Rejection> {
     if call.is_card {
         return Ok(());
     }
@@ -53,6 +60,9 @@ pub(crate) async fn read(call: Rc<Call>, exchange: &mut Exchange) -> Result<(), 
         }
     };
     exchange.request.buffered = Some(request.bytes().clone());
+    if let Some(proxy) = proxy.filter(|proxy| marks::may_inherit(proxy, exchange, request)) {
+        Box::pin(marks::inherit(proxy, route, exchange, request)).await?;
+    }
 
     match &exchange.guard {
         Some(guard) if is_message(request.method) => guard.begin_call(Kind::ToolCall),

@@ -5,11 +5,12 @@
 use std::{borrow::Cow, cell::OnceCell, sync::Arc};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use octelium_a2a::{IdKind, Ids, Request, context};
-use octelium_tokens::owned::{Home, OwnerKeys, Stamp};
+use octelium_a2a::{IdKind, Ids, Request, context, response::Summary};
+use octelium_actors::router::Route;
+use octelium_tokens::owned::{Home, Opened, OwnerKeys, Stamp};
 
 use crate::{
-    RouteContext,
+    Proxy,
     exchange::Exchange,
     identity::owner_keys,
     respond::{Code, Rejection},
@@ -41,13 +42,13 @@ pub(super) struct OwnedIds {
 }
 
 impl OwnedIds {
-    pub async fn of(cx: RouteContext<'_>, exchange: &Exchange, request: &Request) -> Result<Self, Rejection> {
+    pub async fn of(proxy: &Proxy, route: &Route, exchange: &Exchange, request: &Request) -> Result<Self, Rejection> {
         let missing = || Rejection::new(Code::ControlUnavailable, "the cluster has no key for owned IDs yet");
-        let keys = owner_keys::get(cx.proxy).await?.ok_or_else(missing)?;
+        let keys = owner_keys::get(proxy).await?.ok_or_else(missing)?;
 
         let user = exchange.session().map_or("", |session| &session.user.reference.uid);
         // With the Service's name and not its uid, so that IDs outlast a Service that is deleted and applied again.
-        let binding = |kind: &str| [user, " ", &cx.route.reference.name, " a2a ", kind].concat();
+        let binding = |kind: &str| [user, " ", &route.reference.name, " a2a ", kind].concat();
         let lineage = exchange.session().map(|session| session.lineage()).unwrap_or_default();
         Ok(Self {
             keys,
@@ -60,6 +61,27 @@ impl OwnedIds {
             tag: OnceCell::new(),
             pairs: Vec::new(),
         })
+    }
+
+    /// What the table of marks calls a task or context, whichever caller names it. `None` unless this one may use it.
+    pub fn name_in_table(&self, kind: IdKind, shown: &str) -> Option<String> {
+        let raw = match (self.reachable(kind, shown), kind) {
+            (_, IdKind::Page) | (None, IdKind::Task) => return None,
+            (Some(opened), _) => opened.raw,
+            (None, IdKind::Context) => context::prefixed(self.tag(), shown),
+        };
+        Some(format!("{} {raw}", self.binding(kind)))
+    }
+
+    /// The same for the task and context of a response.
+    pub fn names_in_table(&self, summary: &Summary) -> Vec<String> {
+        let all = [(IdKind::Task, &summary.task), (IdKind::Context, &summary.context)];
+        let known = all.into_iter().filter(|(_, shown)| !shown.is_empty());
+        known.filter_map(|(kind, shown)| self.name_in_table(kind, shown)).collect()
+    }
+
+    fn reachable(&self, kind: IdKind, shown: &str) -> Option<Opened> {
+        self.keys.open(&self.binding(kind), shown).filter(|opened| self.caller.reaches(&opened.stamp))
     }
 
     fn binding(&self, kind: IdKind) -> Cow<'_, str> {
@@ -90,7 +112,7 @@ impl OwnedIds {
 impl Ids for OwnedIds {
     fn open(&mut self, kind: IdKind, shown: &str) -> Option<&str> {
         let is_subject = std::mem::take(&mut self.expects_subject);
-        let opened = self.keys.open(&self.binding(kind), shown).filter(|opened| self.caller.reaches(&opened.stamp));
+        let opened = self.reachable(kind, shown);
 
         // A narrower owner of the task would find this ID in its history, sealed for itself.
         let stamp = opened.as_ref().map_or(&self.caller, |opened| &opened.stamp);

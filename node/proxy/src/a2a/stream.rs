@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use octelium_a2a::response::Events;
 use octelium_http::{Body, BodyError, Response, Source};
 use octelium_plugins::Reservation;
@@ -13,10 +14,11 @@ use octelium_plugins::Reservation;
 use super::{
     Call, MESSAGE_BYTES_MAX,
     ids::OwnedIds,
+    marks::Tracker,
     response::{check_encoding, set_body},
 };
 use crate::{
-    exchange::Exchange,
+    exchange::{Exchange, Request},
     inbound::body,
     respond::{Code, Rejection},
 };
@@ -25,6 +27,7 @@ pub(super) fn seal(
     call: Rc<Call>,
     exchange: &Exchange,
     ids: OwnedIds,
+    tracker: Option<Tracker>,
     response: &mut Response,
 ) -> Result<(), Rejection> {
     check_encoding(&response.headers)?;
@@ -34,6 +37,8 @@ pub(super) fn seal(
         body: std::mem::take(&mut response.body),
         events: Events::default(),
         reservation: body::reserve_answer(&exchange.request),
+        marking: tracker.map(|tracker| Rc::new(Marking { tracker, cause: exchange.request.copy() })),
+        held: None,
     };
     set_body(response, Body::from_source(sealed));
     Ok(())
@@ -46,6 +51,15 @@ struct SealedEvents {
     events: Events,
     /// For an unfinished event, and those that the caller is reading.
     reservation: Box<dyn Reservation>,
+    marking: Option<Rc<Marking>>,
+    /// Events that the caller gets once their marks are stored.
+    held: Option<LocalBoxFuture<'static, Result<Bytes, BodyError>>>,
+}
+
+/// Others may add to a task while its stream is open, so any event can bring marks.
+struct Marking {
+    tracker: Tracker,
+    cause: Request,
 }
 
 impl SealedEvents {
@@ -63,6 +77,15 @@ impl SealedEvents {
 
 impl Source for SealedEvents {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
+        if let Some(held) = &mut self.held {
+            let events = ready!(held.as_mut().poll(cx));
+            self.held = None;
+            if let Err(error) = &events {
+                self.body = Body::failed(*error);
+            }
+            return Poll::Ready(Some(events));
+        }
+
         // The last events have been taken.
         self.reservation.resize(self.events.held_bytes());
         let Some(piece) = ready!(self.body.poll_next(cx)).transpose()? else {
@@ -74,7 +97,16 @@ impl Source for SealedEvents {
             // The events before it may tell the caller its task.
             self.body = Body::failed(error);
         }
-        Poll::Ready(Some(Ok(out.into())))
+
+        let events = Bytes::from(out);
+        let is_due = |marking: &&Rc<Marking>| !events.is_empty() && marking.tracker.is_due(&self.call.summary.borrow());
+        let Some(marking) = self.marking.as_ref().filter(is_due).cloned() else { return Poll::Ready(Some(Ok(events))) };
+        let names = self.ids.names_in_table(&self.call.summary.borrow());
+        self.held = Some(Box::pin(async move {
+            let passed = marking.tracker.pass(&marking.cause, &names).await;
+            passed.map(|()| events).map_err(|rejection| BodyError::Interrupted(rejection.code))
+        }));
+        self.poll_next(cx)
     }
 
     fn poll_progress(&mut self, cx: &mut Context<'_>) -> Result<(), BodyError> {
