@@ -143,12 +143,6 @@ impl Record {
     }
 }
 
-impl Selected {
-    pub fn scanner(&self) -> Option<Scanner> {
-        Some(Scanner::new(self.guard.patterns.clone()?, self.replacements.clone()))
-    }
-}
-
 impl Guards {
     /// `None` if no condition holds.
     pub fn select(
@@ -190,6 +184,15 @@ impl Guards {
             record: Record::default(),
             failure: Cell::new(None),
         }
+    }
+
+    /// `None` for a guard without patterns.
+    pub fn scanner(&self, one: &Selected) -> Option<Scanner> {
+        let mut scanner = Scanner::new(one.guard.patterns.clone()?, one.replacements.clone());
+        if let Some(is_key) = self.proxy.token_verifier.imported_keys(&self.proxy.routes()) {
+            scanner.find_imported_keys(is_key);
+        }
+        Some(scanner)
     }
 
     fn reserve(&self, leg: Leg) -> Box<dyn Reservation> {
@@ -265,7 +268,7 @@ impl Guards {
         shape: impl Fn(&Guard) -> Option<Shape>,
     ) -> Result<Bytes, Rejection> {
         for one in &self.all {
-            if let (Some(shape), Some(mut scanner)) = (shape(&one.guard), one.scanner()) {
+            if let (Some(shape), Some(mut scanner)) = (shape(&one.guard), self.scanner(one)) {
                 let scan = move |body: &[u8]| scanner.body(body, shape).map_err(|error| (error, scanner.stopped_at()));
                 self.rewrite((&one.guard, leg), &mut bytes, scan).await?;
             }

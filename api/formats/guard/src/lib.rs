@@ -6,6 +6,7 @@
 
 mod escapes;
 mod expression;
+mod imported;
 mod inquiry;
 mod leaves;
 mod nested;

@@ -3,7 +3,7 @@
 use crate::{
     Personal,
     expression::Expression,
-    rules::{Rule, Set},
+    rules::{GATEWAY, Rule, Set},
 };
 
 /// What a pattern looks for.
@@ -35,6 +35,8 @@ pub struct Patterns {
     pub(crate) actions: Vec<Action>,
     pub(crate) rules: Set,
     pub(crate) email: Option<usize>,
+    /// The place of the pattern that has the rule for the gateway's own tokens.
+    pub(crate) gateway: Option<usize>,
     pub(crate) expressions: Vec<(Expression, usize)>,
 }
 
@@ -69,6 +71,7 @@ impl Patterns {
             }
         }
         let actions = patterns.iter().map(|(_, action)| *action).collect();
-        Ok(Self { actions, rules: Set::new(rules), email, expressions })
+        let gateway = rules.iter().find(|(rule, _)| rule.name == GATEWAY).map(|(_, place)| *place);
+        Ok(Self { actions, rules: Set::new(rules), email, gateway, expressions })
     }
 }

@@ -16,6 +16,8 @@ pub(crate) use self::personal::next_email;
 pub(crate) const RULES_MAX: usize = 24;
 /// So many bytes before a position decide whether a word begins there.
 pub(crate) const CONTEXT_BYTES: usize = 6;
+/// The name of the rule for the gateway's own tokens. It covers imported keys too.
+pub(crate) const GATEWAY: &str = "octelium";
 
 /// A kind of personal data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,7 +178,7 @@ impl Set {
 
 /// Whether no letter or digit comes before `at`. Those of an escape don't count: texts quote code, JSON and URLs.
 #[inline]
-fn begins_word(bytes: &[u8], at: usize) -> bool {
+pub(crate) fn begins_word(bytes: &[u8], at: usize) -> bool {
     let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
     match bytes[..at] {
         [] | [.., b'\\', b'n' | b'r' | b't'] => true,

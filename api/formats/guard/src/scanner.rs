@@ -5,6 +5,7 @@ use std::{borrow::Cow, cmp::Reverse, ops::Range, sync::Arc};
 use crate::{
     Action, Error, Patterns, Shape,
     expression::Steps,
+    imported::ImportedKeys,
     nested::Nested,
     rules,
     texts::{self, Form, Text},
@@ -22,6 +23,7 @@ const OWN: &str = "regex";
 pub struct Scanner {
     patterns: Arc<Patterns>,
     replacements: Arc<[Arc<str>]>,
+    imported_keys: Option<ImportedKeys>,
     steps: Steps,
     matches: usize,
     stopped_at: Option<usize>,
@@ -44,6 +46,7 @@ struct Match {
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
     rules: rules::Progress,
+    imported_keys: usize,
     email: usize,
     expressions: Vec<usize>,
     /// Those that a later one may still overlap.
@@ -63,7 +66,12 @@ pub(crate) fn edited(text: &str, edits: &[Edit]) -> String {
 impl Scanner {
     /// `replacements` has a text for each pattern; it is used by those with [`Action::Replace`].
     pub fn new(patterns: Arc<Patterns>, replacements: Arc<[Arc<str>]>) -> Self {
-        Self { patterns, replacements, steps: Steps(STEPS.0), matches: 0, stopped_at: None }
+        Self { patterns, replacements, imported_keys: None, steps: Steps(STEPS.0), matches: 0, stopped_at: None }
+    }
+
+    /// Has the rule for the gateway's own tokens also match the words for which `is_key` holds.
+    pub fn find_imported_keys(&mut self, is_key: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        self.imported_keys = Some(ImportedKeys::new(is_key));
     }
 
     /// Whether it has replaced anything.
@@ -138,6 +146,13 @@ impl Scanner {
         };
         patterns.rules.find((text.as_bytes(), base), is_last, &mut progress.rules, &mut found)?;
         let mut decided = progress.rules.at;
+        if let Some(keys) = &mut self.imported_keys
+            && let Some(pattern) = patterns.gateway
+        {
+            let report = |key: Range<usize>| found(base + key.start..base + key.end, pattern, rules::GATEWAY);
+            progress.imported_keys = base + keys.find(text, progress.imported_keys - base, is_last, report)?;
+            decided = decided.min(progress.imported_keys);
+        }
         let mut search = |from: &mut usize, pattern, rule, next: &mut dyn FnMut(usize) -> _| loop {
             let next: Result<Result<Range<usize>, usize>, Error> = next(*from - base);
             match next? {

@@ -98,7 +98,7 @@ pub(crate) async fn guard(
         scopes,
         sieves: of_model
             .clone()
-            .filter_map(|one| Some((one.guard.clone(), Some(Sieve::new(one.scanner()?)))))
+            .filter_map(|one| Some((one.guard.clone(), Some(Sieve::new(guards.scanner(one)?)))))
             .collect(),
         batches: of_model
             .filter(|one| one.guard.external.is_some())

@@ -76,7 +76,7 @@ type SealedKeys = Arc<[(String, Arc<[u8]>)]>;
 struct Inner {
     sealed: Option<SealedKeys>,
     keys: Option<TokenKeys>,
-    peppers: Peppers,
+    peppers: Arc<Peppers>,
     sealer: Option<Rc<Sealer>>,
     owner_keys: Option<Arc<OwnerKeys>>,
     tokens: BoundedMap<Box<str>, Token, TOKENS_MAX>,
@@ -147,6 +147,13 @@ impl TokenVerifier {
     pub(crate) fn has_imports(&self, routes: &Routes) -> bool {
         let inner = &mut *self.inner.borrow_mut();
         self.refresh(inner, routes).is_ok() && !inner.peppers.is_empty()
+    }
+
+    /// A test for any thread of whether a text is an imported key, valid or not. `None` if the cluster has never imported one.
+    pub(crate) fn imported_keys(&self, routes: &Routes) -> Option<impl Fn(&str) -> bool + Send + Sync + use<>> {
+        let sessions = self.sessions.as_ref().filter(|_| self.has_imports(routes))?.clone();
+        let peppers = self.inner.borrow().peppers.clone();
+        Some(move |text: &str| sessions.with_state(|state| peppers.token(state, text)).is_some())
     }
 
     fn imported(&self, inner: &Inner, text: &str) -> Option<Token> {
@@ -226,7 +233,8 @@ impl TokenVerifier {
         *inner = Inner::default();
         let keys = TokenKeys::open(&routes.keys, &self.sealing).map_err(|error| error.to_string())?;
         inner.keys = Some(keys);
-        inner.peppers = Peppers::open(routes.keys.iter().map(|(name, key)| (name.as_str(), key)), &self.sealing);
+        let sealed = routes.keys.iter().map(|(name, key)| (name.as_str(), key));
+        inner.peppers = Arc::new(Peppers::open(sealed, &self.sealing));
         inner.sealed = Some(routes.keys.clone());
         Ok(())
     }

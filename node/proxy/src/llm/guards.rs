@@ -163,7 +163,7 @@ pub(crate) fn hide_messages(guards: &Guards, call: &Call) {
     let report = &mut *call.report.borrow_mut();
     let recorded = report.diagnoses.iter_mut().filter_map(Diagnosis::message);
     for message in recorded.chain([&mut report.message]) {
-        for mut scanner in guards.all.iter().filter(|one| one.guard.on_response).filter_map(Selected::scanner) {
+        for mut scanner in guards.all.iter().filter(|one| one.guard.on_response).filter_map(|one| guards.scanner(one)) {
             if let Some(changed) = scanner.text(message).transpose() {
                 *message = changed.unwrap_or_default();
             }

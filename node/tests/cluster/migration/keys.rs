@@ -16,6 +16,7 @@ use crate::support::{
     cluster::{Cluster, DOMAIN},
     fixtures::replay::RELEASES,
     http::{get, post},
+    llm::{Gateway, ask::chat},
     manifest::resource,
     shell::shell,
     until,
@@ -200,4 +201,34 @@ async fn an_imported_key_survives_a_restore_and_gives_way_to_one_of_ours() {
     cluster.api.core().delete_credential(deletion("acme")).await.unwrap();
     create("acme", KONG).await.ok();
     assert_eq!(status(&cluster, KONG).await, 200);
+}
+
+#[tokio::test]
+async fn the_guard_for_secrets_finds_imported_keys() {
+    let guard = |action: &str| {
+        let guardrail = json!({ "patterns": [{ "secrets": {}, "action": action }] });
+        json!({ "plugins": [{ "name": "keys", "condition": { "matchAny": true }, "guardrail": guardrail }] })
+    };
+    let gateway = Gateway::serving(guard("DENY")).await;
+    let asking = |key: &str| chat("gpt-ok").saying(&format!("Why does `apikey={key}` fail?"));
+    assert_eq!(gateway.ask(&asking(KONG)).await.status, 200);
+
+    let keys = [("kong", KONG), ("litellm", LITELLM), ("tyk", TYK)];
+    gateway.apply(&keys.map(|(name, _)| credential(name))).await;
+    import(&gateway.api, &keys, false).await.unwrap();
+    gateway.apply(&[gateway.service("redacting", guard("REDACT"))]).await;
+
+    for (_, key) in keys {
+        let refused = gateway.ask(&asking(key)).await;
+        assert_eq!(refused.code(), "GUARD_DENIED", "{key}");
+        assert!(refused.text().contains("`octelium`") && !refused.text().contains(key), "{}", refused.text());
+
+        assert_eq!(gateway.ask(&asking(key).at("redacting")).await.status, 200);
+        assert!(gateway.openai.last().text().contains("`apikey=[REDACTED:octelium]`"), "{key}");
+    }
+    assert_eq!(gateway.ask(&asking(&KONG.replace('6', "7"))).await.status, 200);
+
+    // A large body is read off the worker.
+    let long = chat("gpt-ok").saying(&format!("{}{KONG}", "word ".repeat(30_000)));
+    assert_eq!(gateway.ask(&long).await.code(), "GUARD_DENIED");
 }

@@ -1,6 +1,6 @@
 //! Keys and tokens. Most issuers publish only a prefix; a length that no source names is a lower bound of ours.
 
-use super::{Rule, cursor::Cursor};
+use super::{GATEWAY, Rule, cursor::Cursor};
 
 pub(super) static ALL: [Rule; 17] = [
     // AWS, "IAM identifiers", unique ID prefixes.
@@ -48,7 +48,7 @@ pub(super) static ALL: [Rule; 17] = [
     // PyPI, "Secret reporting API".
     Rule { name: "pypi", prefixes: &["pypi-"], read: |cursor| token(cursor, 85, is_url_safe) },
     // The gateway's own tokens: version 1, and 82 bytes in all.
-    Rule { name: "octelium", prefixes: &["AQ"], read: |cursor| exactly(cursor, 108) },
+    Rule { name: GATEWAY, prefixes: &["AQ"], read: |cursor| exactly(cursor, 108) },
     // RFC 7515 §7.1: a header that begins with `{"`, then two more parts.
     Rule { name: "jwt", prefixes: &["eyJ"], read: jwt },
     // RFC 7468 §2, with any label that names a private key.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod bodies;
+mod imported;
 mod properties;
 mod sample;
 mod services;
