@@ -18,13 +18,13 @@ use octelium_actors::{
 };
 use octelium_api::user::Approval;
 use octelium_http::{Body, Headers, Request, Response, memory::Pressure};
-use octelium_http1::{Handler, MalformedRequest, clock};
+use octelium_http1::{Handler, MalformedRequest};
 use octelium_plugins::{Plugin, Selected};
 use octelium_policy::{Context, Reads, Unknown};
 use tokio::time::Instant;
 
 use super::{
-    BUILT_IN_TIMEOUT, Connection, Now, Proxy, RouteContext,
+    Connection, Now, Proxy, RouteContext,
     decision::{
         anonymous,
         approval::{self, Progress},
@@ -38,7 +38,11 @@ use super::{
     entrance::{Entrance, Means, Rehearsal},
     exchange::{self, Exchange, Peer},
     identity::{browser, certificate, oauth, query_key, strip_credentials},
-    inbound::{body, compress, cors, deadline::Deadline, egress, git, routed, shed},
+    inbound::{
+        body, compress, cors,
+        deadline::{self, Deadline},
+        egress, git, routed, shed,
+    },
     observe::{access_log::capture, symptoms},
     playground, plugins, protocol,
     respond::{self, Code, Rejection},
@@ -251,7 +255,7 @@ async fn complete(
     let Recipient::Downstream(peer) = recipient else { return deadline };
     // After plugins and records, which read and store plain bodies.
     compress::response(exchange, response);
-    let deadline = body_deadline(exchange, response, deadline);
+    let deadline = deadline::of_body(exchange, response, deadline);
 
     strip_credentials::from_response(&mut response.headers);
     // A Gateway's hosts are its routes' own, and these say whether they have `Server` and HSTS.
@@ -284,16 +288,6 @@ fn end_request(exchange: &mut Exchange, deadline: &Deadline) -> Option<Instant> 
     exchange.outcome.time_limit = time_limit;
     exchange.request.body = Body::empty();
     deadline
-}
-
-/// When the downstream must have read the body.
-#[inline]
-fn body_deadline(exchange: &Exchange, response: &Response, of_request: Option<Instant>) -> Option<Instant> {
-    // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
-    // The playground's streams last as long as their calls.
-    let is_own =
-        exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
-    if is_own { Some(clock::now() + BUILT_IN_TIMEOUT) } else { of_request }
 }
 
 /// Sets the cookies of the log-in and of session persistence, or the headers that stand in for them.

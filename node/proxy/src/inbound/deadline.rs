@@ -9,14 +9,16 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use octelium_http::{LimitName, TimeLimit};
+use octelium_http::{LimitName, Response, TimeLimit};
+use octelium_http1::clock;
 use tokio::{
     task::coop,
     time::{Instant, Sleep, sleep_until},
 };
 
 use crate::{
-    Now,
+    BUILT_IN_TIMEOUT, Now,
+    exchange::Exchange,
     respond::{self, Rejection},
 };
 
@@ -77,4 +79,14 @@ impl Deadline {
             pin!(coop::unconstrained(timer.as_mut())).poll(cx).map(|()| Err(respond::late(limit)))
         })
     }
+}
+
+/// When the downstream must have read the body.
+#[inline]
+pub(crate) fn of_body(exchange: &Exchange, response: &Response, of_request: Option<Instant>) -> Option<Instant> {
+    // The gateway's own responses are short. A client that reads one byte by byte only occupies the connection.
+    // The playground's streams last as long as their calls.
+    let is_own =
+        exchange.outcome.rejection.is_some() || exchange.request.route.is_none() && !response.headers.is_live();
+    if is_own { Some(clock::now() + BUILT_IN_TIMEOUT) } else { of_request }
 }
