@@ -50,18 +50,18 @@ pub fn gates_then(
     context: &Context<'_>,
     policies: impl FnOnce() -> Decision,
 ) -> AccessDecision {
-    if route.access == Access::Anonymous {
+    if !route.asks_rules(session) {
         return ANONYMOUS;
     }
     let method = context.request.and_then(Request::grpc);
-    match session.and_then(|session| gate::closed_for_request(session, route.is_public, &route.reference.name, method))
-    {
+    match session.and_then(|session| closed_gate(route, session, method)) {
         Some(gate) if !is_passed_by_tool(gate, context) => {
             AccessDecision { is_allowed: false, reason: Reason::Gate(gate) }
         }
         _ if let Some(limit) = limits::exceeded(route, session, context) => {
             AccessDecision { is_allowed: false, reason: Reason::Gate(Gate::Limit(limit)) }
         }
+        _ if let Some(denial) = session.and_then(|_| denial_without_caller(route, context)) => denial,
         _ => match policies().into() {
             AccessDecision { reason: Reason::NoPolicyMatch { .. } | Reason::Approval { .. }, .. }
                 if route.mcp.is_some() && is_handshake(route, session, context) =>
@@ -80,6 +80,30 @@ pub fn gates_then(
             decision => decision,
         },
     }
+}
+
+/// The first gate that is closed for a caller at this Service. An anonymous route needs no right, so no scope closes it.
+#[inline]
+pub fn closed_gate(route: &Route, session: &SessionEntry, method: Option<Grpc<'_>>) -> Option<Gate> {
+    match route.is_anonymous_variant() {
+        true => gate::closed_for_session(session),
+        false => gate::closed_for_request(session, route.is_public, &route.reference.name, method),
+    }
+}
+
+/// The denial that a request to an anonymous route would get without its caller. It holds for every caller: no `allow` or scope
+/// applies there, so nothing else would bound a strong ALLOW rule. A demand for approval is no denial, since a caller can meet it.
+#[inline]
+pub fn denial_without_caller(route: &Route, context: &Context<'_>) -> Option<AccessDecision> {
+    if !route.is_anonymous_variant() {
+        return None;
+    }
+
+    let Context { request, unknown, upstream, with_shadows, now_unix_nanos, .. } = *context;
+    let context =
+        Context { unknown, upstream, with_shadows, ..crate::context_of(route, None, request, now_unix_nanos) };
+    let decision = AccessDecision::from(octelium_policy::decide(route.policies.iter().map(AsRef::as_ref), &context));
+    (!decision.is_allowed && !matches!(decision.reason, Reason::Approval { .. })).then_some(decision)
 }
 
 /// Whether the gate only says which Services a Session can call. For the request of a tool, that was asked at the Service of the tool.

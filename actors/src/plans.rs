@@ -106,6 +106,8 @@ fn entry(route: &Arc<Route>, session: Option<&Arc<SessionEntry>>, ctx: &Context<
 /// several places is listed once, so that it is evaluated and paid for once.
 pub fn policies_of<'a>(route: &'a Route, session: Option<&'a SessionEntry>) -> Vec<&'a Arc<Policy>> {
     let of_caller = session.map(|session| session.user.policies.iter().chain(&session.policies)).into_iter().flatten();
+    // An anonymous route needs no grant, and is open to a team's User without a share.
+    let of_caller = of_caller.filter(|policy| !(route.is_anonymous_variant() && policy.is_grant()));
     let mut seen = HashSet::new();
     route.policies.iter().chain(of_caller).filter(|policy| seen.insert(Arc::as_ptr(policy))).collect()
 }

@@ -54,6 +54,15 @@ pub struct Question {
     pub operation: usize,
 }
 
+impl Question {
+    /// The caller, unless it would show a JWT or a browser's cookie, which don't count at an anonymous route.
+    pub fn token_holder(&self) -> Option<&Arc<SessionEntry>> {
+        let session = self.session.as_ref()?;
+        let is_browser = session.status().is_some_and(|status| status.is_browser);
+        (session.task.is_some() || self.claims.is_none() && !is_browser).then_some(session)
+    }
+}
+
 /// A response that the gateway gives before any rule is asked, such as to a preflight.
 pub struct Answer {
     /// What the request's record says of it.

@@ -39,7 +39,7 @@ pub trait Host {
     /// Times the plugins; `None` if nobody wants to know.
     fn timer(&self) -> Option<&dyn Timer>;
 
-    /// Who asks; `None` before that is known, and at anonymous Services.
+    /// Who asks; `None` before that is known, and at anonymous Services and routes.
     fn caller(&self) -> Option<Caller<'_>>;
 
     /// The request as it came. Its headers lack the gateway's credentials, but not the claims of [`Self::replace_claims`].

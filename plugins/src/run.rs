@@ -31,6 +31,11 @@ impl Selected {
         !matches!(plugins[self.index].step, Step::Path(_) | Step::RateLimit(_) | Step::Cache(_))
     }
 
+    /// Whether it is a cache.
+    pub fn is_cache(&self, plugins: &[Plugin]) -> bool {
+        matches!(plugins[self.index].step, Step::Cache(_))
+    }
+
     /// Whether it may replace a body.
     pub fn may_edit_body(&self, plugins: &[Plugin]) -> bool {
         plugins[self.index].may_edit_body()

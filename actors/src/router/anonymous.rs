@@ -1,5 +1,7 @@
 //! `routes[].isAnonymous`. The Service is compiled once more, as an anonymous one without its `allow`s and credentials. A request
-//! gets that *variant* only if its path is beyond doubt, and is otherwise asked to log in. So no later stage knows of such routes.
+//! gets that *variant* only if its path is beyond doubt, and is otherwise asked to log in.
+//!
+//! A request that shows a token of the gateway has a caller there too. Only rules, marks, approvals and records know of it.
 
 mod paths;
 
@@ -25,7 +27,7 @@ use octelium_http::normalized_name;
 
 pub use self::paths::OpenPaths;
 use super::{Access, Route, compile::http_of, header_rules::AddHeader};
-use crate::{policies::PolicyCache, subject::Resource, teams::users::anonymous_policy};
+use crate::{policies::PolicyCache, sessions::SessionEntry, subject::Resource, teams::users::anonymous_policy};
 
 /// Those of one Service.
 pub struct AnonymousRoutes {
@@ -83,6 +85,18 @@ impl Route {
     pub fn anonymous_variants(&self) -> impl Iterator<Item = &Arc<Self>> {
         self.anonymous.iter().flat_map(|routes| routes.variants.iter().flatten())
     }
+
+    /// Whether it is such a variant.
+    #[inline]
+    pub fn is_anonymous_variant(&self) -> bool {
+        self.access != Access::Session && self.open_paths.is_some()
+    }
+
+    /// Whether rules decide about this caller. A variant without rules still has those that its caller brings.
+    #[inline]
+    pub fn asks_rules(&self, session: Option<&SessionEntry>) -> bool {
+        self.access != Access::Anonymous || session.is_some() && self.is_anonymous_variant()
+    }
 }
 
 fn spelled(name: &str) -> Vec<u8> {
@@ -116,6 +130,12 @@ fn for_anybody(long: &Spec, identity_headers: &BTreeSet<Vec<u8>>, has_credential
     let serving: BTreeSet<_> = chosen.flat_map(|config| [&config.name, &config.parent]).collect();
 
     let mut spec = long.clone();
+    // Nobody has to log in, so a weak or old log-in will do.
+    if let Some(block) = &mut spec.authentication {
+        block.min_aal = 0;
+        block.max_age = None;
+    }
+
     let named = spec.dynamic_config.iter_mut().flat_map(|dynamic| &mut dynamic.configs);
     for config in spec.config.iter_mut().chain(named.filter(|config| serving.contains(&config.name))) {
         if let Type::Http(http) = config.r#type.get_or_insert_with(|| Type::Http(Default::default())) {

@@ -122,12 +122,12 @@ pub struct Route {
     pub uid_number: u128,
     /// The second in which an anonymous use was last noted.
     pub(crate) anonymous_use_unix: AtomicI64,
+    /// Set if it is the [variant](super::anonymous) of its Service for these paths.
+    pub open_paths: Option<Arc<OpenPaths>>,
     /// For access logs.
     pub reference: Reference,
     /// The reference of its Namespace.
     pub namespace: Arc<Reference>,
-    /// Set if it is the [variant](super::anonymous) of its Service for these paths.
-    pub open_paths: Option<Arc<OpenPaths>>,
     /// Its port inside tunnels.
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.

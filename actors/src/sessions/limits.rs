@@ -120,6 +120,10 @@ fn exceeded_by(route: &Route, session: &SessionEntry, context: &Context<'_>) -> 
     if route.reference.name == API_SERVICE {
         return at_api(session, context).map(Limit::OfKey);
     }
+    // A scope narrows rights, and an anonymous route needs none.
+    if route.is_anonymous_variant() {
+        return None;
+    }
     if session.root().bearer.as_ref().is_some_and(|bearer| !bearer.is_taken_by(route)) {
         return Some(Limit::Provider);
     }

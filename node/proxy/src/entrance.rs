@@ -160,7 +160,8 @@ impl<'a> Rehearsal<'a> {
             Some(tool) => tool.check_operation(&exchange.request)?,
             None => authorize::hide_credentials(&mut exchange.request, self.means.verifier, routes),
         }
-        if route.access != Access::Session {
+        let has_optional_token = route.is_anonymous_variant() && self.question.token_holder().is_some();
+        if route.access != Access::Session && !has_optional_token {
             return Ok(());
         }
 
@@ -186,7 +187,7 @@ impl<'a> Rehearsal<'a> {
     fn keep_request(&self, request: &Request) {
         let seen = &mut *self.seen.borrow_mut();
         seen.request = OwnedRequest::whole(&RequestContext::new(request, None));
-        seen.anonymous_variant = request.route.clone().filter(|route| route.open_paths.is_some());
+        seen.anonymous_variant = request.route.clone().filter(|route| route.is_anonymous_variant());
         protocol::complete_rehearsal(request, self.question, seen);
     }
 

@@ -86,7 +86,7 @@ impl Peer {
 /// allowed.
 pub struct Exchange {
     pub request: Request,
-    /// The caller, if the Service asks for a Session.
+    /// The caller, if the Service asks for a Session, or an anonymous route was shown a token.
     pub caller: Option<Caller>,
     /// What was decided and done, for the answer and its record.
     pub outcome: Outcome,
@@ -345,6 +345,12 @@ impl Exchange {
         self.caller.as_ref().map(|caller| &caller.session)
     }
 
+    /// The caller's Session as configurations, plugins and upstreams may know it. At an anonymous route, they know none.
+    #[inline]
+    pub(crate) fn disclosed_session(&self) -> Option<&Arc<SessionEntry>> {
+        self.session().filter(|_| !self.request.is_at_anonymous_route())
+    }
+
     /// Charges the request to its Service and its caller, as far as they are known by now.
     ///
     /// # Errors
@@ -427,6 +433,12 @@ impl Request {
             self.target = target.into();
         }
         Ok(())
+    }
+
+    /// Whether it has its Service's variant for anonymous routes.
+    #[inline]
+    pub(crate) fn is_at_anonymous_route(&self) -> bool {
+        self.route.as_ref().is_some_and(|route| route.is_anonymous_variant())
     }
 
     /// Whom it is charged to in shared pools.

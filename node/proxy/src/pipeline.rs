@@ -556,8 +556,9 @@ async fn admit<'r>(
     now: Now,
 ) -> Result<ControlFlow<Response, &'r Arc<Route>>, Rejection> {
     exchange.request.routes_index = routes.index;
+    let verifier = entrance.means().verifier;
     let route = match found {
-        Some(route) => anonymous::enter(&mut exchange.request, route, routes),
+        Some(route) => anonymous::enter(&mut exchange.request, route, routes, verifier),
         None => {
             // Before anything reads it: policy and upstream see one path.
             exchange.request.canonicalize()?;
@@ -573,7 +574,7 @@ async fn admit<'r>(
             };
             exchange.request.route = Some(route.clone());
             // Before all that depends on whether callers log in.
-            let route = anonymous::enter(&mut exchange.request, route, routes);
+            let route = anonymous::enter(&mut exchange.request, route, routes, verifier);
             exchange.request.check_tunnel_host(route, routes)?;
             route.check_served()?;
             route
@@ -586,7 +587,7 @@ async fn admit<'r>(
     // Before a rule or a plugin can see the host.
     egress::choose(&mut exchange.request, route);
     // Before a redirect, a rule, a plugin or an upstream can see the query.
-    query_key::take(&mut exchange.request, &|key| entrance.means().verifier.is_ours(key, routes));
+    query_key::take(&mut exchange.request, &|key| verifier.is_ours(key, routes));
     if forward::is_loop(&exchange.request.headers, route) {
         return Err(Rejection::new(Code::LoopDetected, "the Service's upstream leads back to it"));
     }
@@ -612,7 +613,7 @@ async fn admit<'r>(
         return Box::pin(browser::serve(entrance, exchange, route, routes, now)).await.map(Break);
     }
     // Before any rule: they may be about what the protocol reads in the path.
-    protocol::check(entrance.means().verifier, &mut exchange.request, route, routes)?;
+    protocol::check(verifier, &mut exchange.request, route, routes)?;
     // Before all plugins, so that it holds whichever of them run.
     if let Some(subrequests) = &route.subrequests {
         plugins::external_authorization::remove_forged(exchange, subrequests)?;
@@ -672,14 +673,18 @@ pub(crate) struct Decided {
 #[inline(always)]
 pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Decided {
     let RouteContext { proxy, route, .. } = cx;
-    if let Some(config) = configure::settled(&exchange.request, route) {
+    if let Some(config) = configure::settled(exchange, route) {
         let (config, headers) = (Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()));
         return Decided { decision: access::ANONYMOUS, config, headers, selected: Ok(Vec::new()) };
     }
     let context = RequestContext::new(&exchange.request, None);
-    let session = exchange.session().map(AsRef::as_ref);
-    let seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
+    let mut session = exchange.session().map(AsRef::as_ref);
+    let mut seen = octelium_actors::context_of(route, session, Some(&context), now.unix_nanos);
     let decision = authorize::decide(route, exchange.session(), &seen);
+    // At an anonymous route, only rules know the caller.
+    if session.take_if(|_| route.is_anonymous_variant()).is_some() {
+        seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
+    }
     let choose = || configure::choose(route, &seen, &proxy.generated_configs);
     let goes_on = decision.is_allowed || approval::can_ask(exchange, &decision);
     let config = if goes_on { protocol::chosen(&exchange.request).unwrap_or_else(choose) } else { Ok(None) };
@@ -696,7 +701,7 @@ pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Dec
 fn enforce(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads, now: Now) -> Result<Vec<Selected>, Rejection> {
     let RouteContext { proxy, route, .. } = cx;
     let Decided { decision, config, headers, selected } = decide(cx, exchange, now);
-    proxy.views.last_uses.note(route, exchange.session().map(AsRef::as_ref), &decision, now.unix);
+    proxy.views.last_uses.note(route, exchange.disclosed_session().map(AsRef::as_ref), &decision, now.unix);
     if reads.shadows {
         shadow::rules::compare(proxy, exchange, route, &decision, now);
     }
@@ -731,7 +736,7 @@ fn assume_allowed(
     rehearsal.reach_rules(exchange);
     let seen = rehearsal.seen.borrow();
     let unknown = Unknown::new(seen.unknown.clone());
-    let session = exchange.caller.as_ref().map(|caller| &*caller.session);
+    let session = exchange.caller.as_ref().filter(|_| !route.is_anonymous_variant()).map(|caller| &*caller.session);
     let context = octelium_actors::context_of(route, session, Some(&seen.request), rehearsal.question.now_unix_nanos);
     let claims = rehearsal.question.claims.as_ref().map_or(context.claims, |claims| Some(claims));
     let context = Context { unknown: Some(&unknown), claims, ..context };

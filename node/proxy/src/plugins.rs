@@ -45,6 +45,7 @@ use super::{
         shadow::{Shadows, limits::Limits},
     },
     exchange::{self, Exchange},
+    identity::authenticate,
     inbound::{body, canonicalize, compress},
     respond::{self, Rejection},
     share,
@@ -90,18 +91,23 @@ pub(crate) async fn pre_auth(
     // Plugins may wait. Until the User is known, the caller's address stands for it.
     exchange.charge()?;
     compress::before_authentication(exchange, route);
+    let has_optional_token = authenticate::optional_token(&exchange.request, routes, &proxy.token_verifier).is_some();
     // Plugins don't see credentials. Authentication still needs the headers as received, so they are put back.
     let reads_headers = route.pre_auth.iter().any(Plugin::sees_headers);
     let received = reads_headers.then(|| exchange.request.headers.clone());
     if reads_headers {
         authorize::hide_credentials(&mut exchange.request, &proxy.token_verifier, routes);
     }
-    let selected = {
+    let mut selected = {
         let context = RequestContext::new(&exchange.request, None);
         let seen = octelium_actors::context_of(route, None, Some(&context), now.unix_nanos);
-        select(&route.pre_auth, route, None, &seen)
+        select(&route.pre_auth, route, None, &seen)?
     };
-    let response = on_request(cx, exchange, all, selected?).await?;
+    // A cache would give the upstream's response before the caller's rules are asked and its marks are set.
+    if has_optional_token {
+        selected.retain(|one| !one.is_cache(&route.pre_auth));
+    }
+    let response = on_request(cx, exchange, all, selected).await?;
     if let Some(received) = received {
         exchange.request.headers = received;
     }
@@ -130,6 +136,8 @@ pub(crate) async fn on_request(
     let exchange::Outcome { decision, config, headers: evaluated, effects, .. } = outcome;
     let (guard, caller, config) = (guard.as_mut(), caller.as_ref(), config.as_ref());
     let watched = in_flight::Watched { request, caller, is_decided: decision.is_some() };
+    // At an anonymous route, only rules know the caller.
+    let caller = caller.filter(|_| !route.is_anonymous_variant());
     let session = caller.map(|caller| &caller.session);
     let mut limits = shadows.map(|shadows| Limits { proxy, routes, request, session, shadows, left });
     let reach = |place, edits: &RequestEdits, body: &mut Body| {

@@ -3,6 +3,7 @@
 mod lifecycle;
 mod marks;
 mod money;
+mod open_routes;
 mod reports;
 mod rights;
 mod token_exchange;

@@ -171,6 +171,19 @@ fn the_relay_of_a_sandbox_knows_each_response_that_may_carry_a_token() {
 }
 
 #[test]
+fn code_that_serves_a_request_knows_no_caller_at_an_anonymous_route() {
+    assert_only_in(
+        &["node/proxy/src/a2a", "node/proxy/src/plugins", "node/proxy/src/upstream"],
+        any_of(".session() exchange.caller"),
+        "node/proxy/src/plugins/cache.rs: send
+         node/proxy/src/upstream/error_pages.rs: fetch
+         node/proxy/src/upstream/forward/destinations.rs: destinations
+         node/proxy/src/upstream/mirrors.rs: start_all",
+        "at an anonymous route only rules know the caller, so ask `disclosed_session` for all that a plugin or an upstream gets",
+    );
+}
+
+#[test]
 fn each_lasting_listener_survives_a_restart() {
     assert_only_in(
         NODE,

@@ -46,10 +46,10 @@ impl OwnedIds {
         let missing = || Rejection::new(Code::ControlUnavailable, "the cluster has no key for owned IDs yet");
         let keys = owner_keys::get(proxy).await?.ok_or_else(missing)?;
 
-        let user = exchange.session().map_or("", |session| &session.user.reference.uid);
+        let user = exchange.disclosed_session().map_or("", |session| &session.user.reference.uid);
         // With the Service's name and not its uid, so that IDs outlast a Service that is deleted and applied again.
         let binding = |kind: &str| [user, " ", &route.reference.name, " a2a ", kind].concat();
-        let lineage = exchange.session().map(|session| session.lineage()).unwrap_or_default();
+        let lineage = exchange.disclosed_session().map(|session| session.lineage()).unwrap_or_default();
         Ok(Self {
             keys,
             task_binding: binding("task"),

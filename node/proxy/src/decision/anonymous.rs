@@ -1,24 +1,38 @@
 //! Hands a request for an anonymous route to that [variant](octelium_actors::router::anonymous) of its Service.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
+use http::HeaderName;
 use octelium_actors::router::{Route, Routes};
 use octelium_api::long_form::upstream::split;
 use octelium_http::normalized_name;
 
 use crate::{
     exchange::{Exchange, Request},
-    identity::browser,
+    identity::{
+        authenticate::{self, TokenVerifier},
+        browser,
+    },
     respond::{Code, Rejection},
 };
 
 /// The Service as it takes a request whose path is canonical.
 #[inline]
-pub(crate) fn enter<'r>(request: &mut Request, route: &'r Arc<Route>, routes: &Routes) -> &'r Arc<Route> {
-    if route.anonymous.is_none() { route } else { try_enter(request, route, routes).unwrap_or(route) }
+pub(crate) fn enter<'r>(
+    request: &mut Request,
+    route: &'r Arc<Route>,
+    routes: &Routes,
+    verifier: &TokenVerifier,
+) -> &'r Arc<Route> {
+    if route.anonymous.is_none() { route } else { try_enter(request, route, routes, verifier).unwrap_or(route) }
 }
 
-fn try_enter<'r>(request: &mut Request, route: &'r Route, routes: &Routes) -> Option<&'r Arc<Route>> {
+fn try_enter<'r>(
+    request: &mut Request,
+    route: &'r Route,
+    routes: &Routes,
+    verifier: &TokenVerifier,
+) -> Option<&'r Arc<Route>> {
     let open = variant(request, route, routes)?;
     let all = route.anonymous.as_ref()?;
     let is_beside = |value: &[u8]| {
@@ -45,11 +59,21 @@ fn try_enter<'r>(request: &mut Request, route: &'r Route, routes: &Routes) -> Op
         }
     }
 
-    if !withheld.is_empty() {
-        request.headers.retain(|name, _| !withheld.contains(name));
-    }
     request.route = Some(open.clone());
+    if !withheld.is_empty() {
+        withhold(request, &withheld, routes, verifier);
+    }
     Some(open)
+}
+
+/// Removes these headers. The caller's token may have come in one of them, so it moves to the header that no upstream gets.
+fn withhold(request: &mut Request, names: &BTreeSet<Vec<u8>>, routes: &Routes, verifier: &TokenVerifier) {
+    let token = authenticate::optional_token(request, routes, verifier).map(Cow::into_owned);
+    request.headers.retain(|name, _| !names.contains(name));
+    if let Some(token) = token {
+        request.headers.remove(authenticate::HEADER);
+        request.headers.try_append(&HeaderName::from_static(authenticate::HEADER), token.as_bytes());
+    }
 }
 
 /// The variant for the request's path.

@@ -2,14 +2,14 @@
 
 use std::{cell::RefCell, sync::Arc};
 
-use octelium_actors::router::{Access, Choice, EffectiveConfig, Route, compile};
+use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
 use octelium_api::Object;
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use octelium_policy::{BoundedMap, Budget, Context, EvalError, OpenApiField};
 
 use super::candidates;
 use crate::{
-    exchange::Request,
+    exchange::Exchange,
     respond::{Code, Rejection},
 };
 
@@ -27,8 +27,11 @@ type CacheKey = (String, String);
 
 /// The configuration, if nothing has to be evaluated: nobody is asked for anything, no rule chooses it, and it has no expressions.
 #[inline]
-pub(crate) fn settled<'r>(request: &Request, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
-    let config = (route.access == Access::Anonymous).then(|| request.known_config(route))??;
+pub(crate) fn settled<'r>(exchange: &Exchange, route: &'r Route) -> Option<&'r Arc<EffectiveConfig>> {
+    if route.asks_rules(exchange.session().map(AsRef::as_ref)) {
+        return None;
+    }
+    let config = exchange.request.known_config(route)?;
     (config.plugins.is_empty() && !config.has_evals() && config.sticky_to().is_none()).then_some(config)
 }
 

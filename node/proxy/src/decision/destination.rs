@@ -271,7 +271,9 @@ impl Transfer<'_> {
             return Err(Refusal::Denied);
         }
 
-        let session = self.session_at(&request);
+        // At an anonymous route, only rules know the caller.
+        let of_token = self.exchange.session().filter(|_| route.is_anonymous_variant());
+        let session = self.session_at(&request).or(of_token.map(AsRef::as_ref));
         let decision = self.with_context(&request, session, |context| access::decide(route, session, context));
         approval::still_allows(&request, &decision).then_some(()).ok_or(Refusal::Denied)
     }

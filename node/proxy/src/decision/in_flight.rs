@@ -400,13 +400,12 @@ impl RevocationGuard {
             None => routes.route(request.service_host()).filter(|route| Some(route.reference.uid.as_str()) == began),
         };
         let route = route.ok_or_else(|| Rejection::new(Code::HostUnknown, "the Service is gone from this host"))?;
-        let route = super::anonymous::variant(request, route, &routes).filter(|_| caller.is_none()).unwrap_or(route);
+        let needed_no_login = caller.is_none() || request.is_at_anonymous_route();
+        let route = super::anonymous::variant(request, route, &routes).filter(|_| needed_no_login).unwrap_or(route);
         route.check_served()?;
         route.check_egress(request.egress.as_deref())?;
-        let session = match route.access {
-            Access::Session => Some(self.session(caller, route, now)?),
-            Access::Anonymous | Access::AnonymousWithPolicy => None,
-        };
+        let needs_session = route.access == Access::Session || caller.is_some() && route.is_anonymous_variant();
+        let session = if needs_session { Some(self.session(caller, route, now)?) } else { None };
         // A tool's request was made with a token for the tool's Service.
         let direct = session.as_ref().filter(|_| request.tool.is_none());
         if let Some(Err(cause)) = direct.map(|session| crate::identity::oauth::check_audience(Some(route), session)) {

@@ -98,8 +98,9 @@ pub(crate) fn adopt<'r>(
     }
 
     let service = service_in(request, routes).ok_or_else(changed)?;
-    // What plugins have done can't be undone, and neither can a Gateway's choice or the decoding of gRPC-Web.
-    let has_effects = !(began.pre_auth.is_empty() && began.pre_auth_shadows.is_empty());
+    // What plugins have done can't be undone, and neither can a Gateway's choice or the decoding of gRPC-Web. An anonymous route
+    // edits the head without a copy, which most of its requests would never need.
+    let has_effects = !(began.pre_auth.is_empty() && began.pre_auth_shadows.is_empty()) || began.is_anonymous_variant();
     let is_rerouted = request.routed.is_some() && !(request.is_handed_over() && has_same_match(request, routes));
     if is_repeated || has_effects || is_rerouted || service.mode != began.mode {
         return Err(changed());
@@ -137,7 +138,8 @@ fn service_in<'r>(request: &Request, routes: &'r Routes) -> Option<&'r Arc<Route
 
 fn has_same_service(request: &Request, routes: &Routes) -> bool {
     let both = service_in(request, routes).zip(request.route.as_ref());
-    both.is_some_and(|(now, began)| Arc::ptr_eq(now, began)) && has_same_match(request, routes)
+    both.is_some_and(|(now, began)| now.anonymous_variants().chain([now]).any(|one| Arc::ptr_eq(one, began)))
+        && has_same_match(request, routes)
 }
 
 /// Whether the Gateway's route that has matched is unchanged, if there is one.

@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// The header that carries an access token, before cookie and `Authorization`.
-pub(super) const HEADER: &str = "x-octelium-auth";
+pub(crate) const HEADER: &str = "x-octelium-auth";
 const COOKIE: &str = "octelium_auth";
 /// Where AWS tools put their session token.
 pub(crate) const AWS_TOKEN: &str = "x-amz-security-token";
@@ -117,7 +117,7 @@ impl<'a> Sources<'a> {
         let block = request.route.as_ref().and_then(|route| route.authentication.as_deref());
         Self {
             offers_login: routes.offers_login,
-            lacks_login: request.lacks_login(),
+            lacks_login: request.lacks_login() || request.is_at_anonymous_route(),
             allows_basic: block.is_some_and(|block| block.allows_basic),
             key_header: block.and_then(|block| block.key_header.as_ref()),
         }
@@ -284,7 +284,7 @@ impl TokenVerifier {
     }
 }
 
-/// Finds the caller's Session, where the Service asks for one.
+/// Finds the caller's Session, where the Service asks for one or an anonymous route is shown a token.
 ///
 /// # Errors
 /// `UNAUTHENTICATED`, with the reason for the log only; `VIEW_TOO_OLD` if the view of Sessions is too old to tell.
@@ -297,7 +297,7 @@ pub fn identify(
     view_age: &ViewAge,
     now_unix: i64,
 ) -> Result<(), Rejection> {
-    if access != Access::Session {
+    if access != Access::Session && optional_token(&exchange.request, routes, verifier).is_none() {
         return Ok(());
     }
     view_age.check()?;
@@ -339,6 +339,32 @@ pub fn identify(
         exchange.request.headers.remove("authorization");
     }
     Ok(())
+}
+
+/// The gateway's token that a request shows at an anonymous route. An invalid one counts too, or a task would lose its duties by
+/// outliving its token. Any other credential may be meant for the upstream.
+#[inline]
+pub(crate) fn optional_token<'r>(
+    request: &'r Request,
+    routes: &Routes,
+    verifier: &TokenVerifier,
+) -> Option<Cow<'r, str>> {
+    if !request.is_at_anonymous_route() {
+        return None;
+    }
+
+    // This spares a request without any credential the text of an error.
+    let headers = &request.headers;
+    let sources = Sources::of(request, routes);
+    let has_key_header = sources.key_header.is_some_and(|name| headers.contains_key(name));
+    if !(has_key_header || headers.contains_key("authorization") || has_token(headers)) {
+        return None;
+    }
+
+    let Shown::Token(text) = shown(headers, sources).ok()? else { return None };
+    // Once its signing key is gone, only its place tells whose a token is.
+    let is_in_own_header = headers.get(HEADER) == Some(text.as_bytes()) && !bearer::is_jwt(&text);
+    (is_in_own_header || verifier.is_ours(&text, routes)).then_some(text)
 }
 
 /// The Session of the connection's certificate; `None` if the request's own credential decides. A key that isn't meant for the

@@ -135,6 +135,10 @@ pub(crate) fn check_audience(route: Option<&Route>, session: &SessionEntry) -> R
     if session.scopes.is_empty() {
         return Ok(());
     }
+    // There a token brings only duties.
+    if route.is_some_and(Route::is_anonymous_variant) {
+        return Ok(());
+    }
     let Some(client) = session.status().and_then(|status| status.oauth_client.as_ref()) else { return Ok(()) };
     // Its scope leaves it only the methods about tasks there.
     if session.task.is_some() && route.is_some_and(|route| route.reference.name == octelium_api::name::API_SERVICE) {

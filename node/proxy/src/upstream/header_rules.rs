@@ -152,7 +152,7 @@ pub fn switch_config(exchange: &mut Exchange, route: &Route, config: &Arc<Effect
         // A body that can't be read again is missing, for which expressions fail.
         let reparsed = config.reads().body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
         let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
-        let (session, now) = (exchange.session().map(AsRef::as_ref), Now::at(request.started));
+        let (session, now) = (exchange.disclosed_session().map(AsRef::as_ref), Now::at(request.started));
         evaluated = evaluate(config, &octelium_actors::context_of(route, session, Some(&context), now.unix_nanos))?;
     }
     (exchange.outcome.config, exchange.outcome.headers) = (Some(config.clone()), evaluated);

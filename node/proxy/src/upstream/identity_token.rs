@@ -67,7 +67,7 @@ impl IdentityTokens {
         headers: &mut Headers,
     ) -> Result<(), Rejection> {
         headers.remove_all_spellings(&block.header);
-        let Some(session) = exchange.session() else { return Ok(()) };
+        let Some(session) = exchange.disclosed_session() else { return Ok(()) };
         let (key, now) = ((session.uid, Arc::as_ptr(block).addr()), Now::at(exchange.request.started).unix);
         let name = block.header.as_str();
         let all = &mut *self.known.borrow_mut();

@@ -59,8 +59,9 @@ impl ExchangedTokens {
         route: &Route,
         refused: Option<String>,
     ) -> Result<HeaderValue, Rejection> {
-        let session =
-            exchange.session().ok_or_else(|| Rejection::new(Code::TokenUnavailable, "userToken needs a User"))?;
+        let session = exchange
+            .disclosed_session()
+            .ok_or_else(|| Rejection::new(Code::TokenUnavailable, "userToken needs a User"))?;
         Subject::of(session, client.block.exchange.as_ref().map_or("", |it| &it.identity_provider))
             .map_err(rejection)?;
         let key = Key { holder: holder(session), service: route.uid_number, binding: client.binding.clone() };

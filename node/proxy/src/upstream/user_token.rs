@@ -82,7 +82,7 @@ impl UserTokens {
         if client.block.exchange.is_some() {
             return self.exchanged.get(client, exchange, route, refused).await;
         }
-        let session = exchange.session().ok_or_else(|| unavailable("userToken needs a User".to_owned()))?;
+        let session = exchange.disclosed_session().ok_or_else(|| unavailable("userToken needs a User".to_owned()))?;
         let prefix = client.prefix(&session.user.reference.uid, &route.uid);
         if refused.is_none()
             && let Some(token) = self.valid(routes, &prefix)
@@ -110,7 +110,7 @@ impl UserTokens {
     ///
     /// The link logs nobody in: whoever was sent such a one would give their account to its sender.
     pub(crate) fn missing(&self, client: &UserClient, exchange: &Exchange, route: &Route) -> Rejection {
-        let user = exchange.session().map_or("", |session| &session.user.reference.name);
+        let user = exchange.disclosed_session().map_or("", |session| &session.user.reference.name);
         let (user, service) = (byte_serialize(user.as_bytes()).collect::<String>(), &route.reference.name);
         let which = if client.is_default { String::new() } else { format!("&upstream={}", client.binding) };
         let link = format!("{}/connect/{service}?user={user}{which}", self.public_url);
@@ -134,7 +134,7 @@ impl UserTokens {
         let may_add = block.scopes.is_empty() && block.token_url.is_empty() && block.exchange.is_none();
         let demanded = demanded_scopes(response).filter(|_| may_add)?;
 
-        let prefix = client.prefix(&exchange.session()?.user.reference.uid, &route.uid);
+        let prefix = client.prefix(&exchange.disclosed_session()?.user.reference.uid, &route.uid);
         let (name, sealed) = routes.connections_with(&prefix).last()?;
         let asked = connection::asked_scopes(&self.sealing, name, sealed)?;
         // The provider has withheld them before, and the person would go round in circles.

@@ -123,6 +123,9 @@ impl Case {
             (Some(refusal), _) => Decided::plain(Verdict::Refused, refusal.code.text()),
             _ if let Some(answer) = &self.seen.answer => answer.decision.clone().into(),
             (None, Some(lost)) => Decided::unknown(vec![lost]),
+            _ if let Some(unknown) = self.denial_without_caller().filter(|unknown| !unknown.is_empty()) => {
+                Decided::unknown(unknown)
+            }
             (None, None) => self
                 .with_context(|route, policies, context| self.by_rules(route, policies, context))
                 .unwrap_or_else(|| Decided::plain(Verdict::Refused, Code::HostUnknown.text())),
@@ -133,6 +136,16 @@ impl Case {
             }
             _ => decided,
         }
+    }
+
+    /// Set if its anonymous route [would deny it](access::denial_without_caller) whoever calls. It has the unknown parts on which
+    /// that depends.
+    fn denial_without_caller(&self) -> Option<Vec<&'static str>> {
+        let route = self.route.as_deref().filter(|route| route.is_anonymous_variant() && self.session.is_some())?;
+        let unknown = Unknown::new(self.seen.unknown.clone());
+        let context = context_of(route, None, Some(&self.seen.request), self.now_unix_nanos);
+        access::denial_without_caller(route, &Context { unknown: Some(&unknown), ..context })?;
+        Some(unknown.take_met())
     }
 
     /// Whether the request path would ask anybody.
@@ -190,7 +203,9 @@ impl Case {
 
     /// Calls `look` with the policies that apply and what they see. `None` without a Service.
     pub(super) fn with_context<T>(&self, look: impl FnOnce(&Route, &[&Policy], &Context<'_>) -> T) -> Option<T> {
-        let (route, session) = (self.route.as_deref()?, self.session.as_deref());
+        let route = self.route.as_deref()?;
+        let is_denied_to_all = self.denial_without_caller().is_some_and(|unknown| unknown.is_empty());
+        let session = self.session.as_deref().filter(|_| !is_denied_to_all);
         let mut policies: Vec<&Policy> = policies_of(route, session).into_iter().map(AsRef::as_ref).collect();
         if self.is_assumed {
             // Its policies may be compiled apart from the Service's, but a Policy counts once.

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use octelium_actors::{
+    access,
     router::{Access, Choice, EffectiveConfig, Route, Scheme},
-    sessions::{gate, limits, table::key_of},
+    sessions::{limits, table::key_of},
 };
 use octelium_api::{
     Kind,
@@ -84,12 +85,12 @@ impl Case {
 
     /// Whether the request gets to the rules of this state.
     fn is_ruled(&self) -> bool {
-        let Some(route) = self.route.as_ref().filter(|route| route.access != Access::Anonymous) else { return false };
-        let is_open = self.session.as_ref().map_or(route.access != Access::Session, |session| {
-            gate::closed_for_request(session, route.is_public, &route.reference.name, self.seen.request.grpc())
-                .is_none()
+        let session = self.session.as_deref();
+        let Some(route) = self.route.as_ref().filter(|route| route.asks_rules(session)) else { return false };
+        let is_open = session.map_or(route.access != Access::Session, |session| {
+            access::closed_gate(route, session, self.seen.request.grpc()).is_none()
         });
-        let limit = self.with_context(|route, _, context| limits::exceeded(route, self.session.as_deref(), context));
+        let limit = self.with_context(|route, _, context| limits::exceeded(route, session, context));
         is_open && limit.flatten().is_none() && self.seen.refusal.is_none() && self.seen.answer.is_none()
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use octelium_actors::{marks::set_by, router::Access};
+use octelium_actors::marks::set_by;
 use octelium_api::{
     control::explanation::Verdict, core::session::status::MarkSource, marks::describe, name::API_SERVICE,
 };
@@ -38,7 +38,7 @@ impl Case {
 
     fn sets_marks_here(&self) -> Vec<Arc<str>> {
         let marks = self.with_context(|route, _, context| {
-            let is_asked = route.access != Access::Anonymous && route.reference.name != API_SERVICE;
+            let is_asked = route.asks_rules(self.session.as_deref()) && route.reference.name != API_SERVICE;
             (is_asked && self.seen.answer.is_none()).then(|| set_by(route, self.session.as_deref(), context))
         });
         marks.flatten().unwrap_or_default()

@@ -60,6 +60,18 @@ impl Recorded {
         })
     }
 
+    /// Whether its Service or its route was anonymous.
+    fn is_anonymous(&self) -> bool {
+        self.at("/entry/common/isAnonymous") == true
+    }
+
+    /// Whether it has shown a token that counts at an anonymous route. The record doesn't tell a cookie from one.
+    fn has_token(&self) -> bool {
+        let is_refused = self.reason().is_empty() && self.text("/error/code") == Code::Unauthenticated.text();
+        let is_named = !self.user().is_empty() && !matches!(self.session_suffix(), Some("-jwt" | "-cert"));
+        is_named || is_refused && self.is_anonymous()
+    }
+
     /// Whether it has used an approval.
     pub(super) fn is_approved(&self) -> bool {
         self.text("/approval/state") == "USED"
@@ -247,7 +259,8 @@ fn add_a2a_method(Seen { request, unknown, .. }: &mut Seen, record: &Recorded) {
 fn anonymous_variant<'r>(route: &'r Route, record: &Recorded) -> Option<&'r Arc<Route>> {
     // Their `Destination` must be anonymous too, and the record lacks it.
     let has_destination = matches!(text(&record.http()["request"]["method"]), "COPY" | "MOVE");
-    let routes = route.anonymous.as_ref().filter(|_| record.mcp_service().is_empty() && !has_destination)?;
+    let may_be_open = record.mcp_service().is_empty() && (record.is_anonymous() || !has_destination);
+    let routes = route.anonymous.as_ref().filter(|_| may_be_open)?;
     routes.find(record.seen().request.uri.split('?').next()?)
 }
 
@@ -301,7 +314,8 @@ impl World {
             add_a2a_method(&mut case.seen, record);
         }
         self.reader.reread(&mut case.seen.request, route);
-        if route.access == Access::Session && case.seen.answer.is_none() {
+        let has_caller = route.access == Access::Session || route.is_anonymous_variant() && record.has_token();
+        if has_caller && case.seen.answer.is_none() {
             self.recall_caller(record, route, &mut case);
         }
         case

@@ -95,7 +95,7 @@ impl World {
         case.is_assumed = !caller.user.is_empty();
         let is_default_path = url.target == "/" && !(sample.model.is_empty() && sample.tool.is_empty());
         let is_for_card = route.a2a.is_some() && method.is_none() && sample.body.is_empty();
-        case.seen = self.reader.read(&Question {
+        let question = Question {
             routes: self.routes.clone(),
             route: route.clone(),
             session: case.session.clone(),
@@ -118,11 +118,12 @@ impl World {
             sample: sample.clone(),
             mcp_service: String::new(),
             operation: 0,
-        });
+        };
+        case.seen = self.reader.read(&question);
         if let Some(variant) = case.seen.anonymous_variant.take() {
             case.route = Some(variant);
-            case.session = None;
-            case.claims = None;
+            case.session = question.token_holder().cloned();
+            case.claims = case.session.as_ref().and(question.claims);
         }
         case.next = case.seen.next.take().map(|question| Box::new(self.request_of_tool(&question)));
         if !caller.marks.is_empty() {

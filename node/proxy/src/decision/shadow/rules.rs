@@ -5,7 +5,7 @@ use std::sync::Arc;
 use octelium_actors::{
     access::{self, AccessDecision, Reason},
     plans::policies_of,
-    router::{Access, Route},
+    router::Route,
     sessions::SessionEntry,
 };
 use octelium_policy::{Context, Effect, EvalError, Reads};
@@ -64,7 +64,7 @@ fn needs_approval(decision: &AccessDecision) -> bool {
 impl Rules {
     /// `None` if there are none, or if it is plain that they would change nothing.
     pub fn of(route: &Route, session: Option<&SessionEntry>, real: &AccessDecision) -> Option<Self> {
-        if route.access == Access::Anonymous || matches!(real.reason, Reason::Gate(_)) {
+        if !route.asks_rules(session) || matches!(real.reason, Reason::Gate(_)) {
             return None;
         }
         let all = policies_of(route, session).into_iter().flat_map(|policy| policy.shadow_rules());
