@@ -1,7 +1,8 @@
 //! Each change says who gains and who loses access, and reviews put short forms into words.
 
 use octelium_api::{compose::model_key_policy, control::ListRevisionsRequest};
-use serde_json::json;
+use octelium_node::config::Settings;
+use serde_json::{Value, json};
 
 use crate::{
     fixtures::{
@@ -11,9 +12,11 @@ use crate::{
     support::{
         PATIENCE,
         cluster::Cluster,
+        http::get,
         llm::person,
         manifest::{inline, only, resource, rule, service, workload},
         shell::{Run, Shell, shell},
+        upstream::Upstream,
     },
 };
 
@@ -27,6 +30,28 @@ async fn commands_and_forms_say_who_gains_and_who_loses_access() {
     readers(&cluster, &shell).await;
     console(&cluster).await;
     alike(&cluster, &shell).await;
+}
+
+#[tokio::test]
+async fn what_commands_say_of_a_key_matches_its_requests() {
+    let upstream = Upstream::ok().await;
+    let listing =
+        |name: &str, allow: Value| resource("Service", name, json!({ "upstream": upstream.url(), "allow": allow }));
+    for edition in [1, 2] {
+        let settings = Settings { edition: Some(edition), ..Settings::default() };
+        let cluster = Cluster::adjusted(settings, |config| config.access_report_grace = PATIENCE).await;
+        let Some(shell) = shell(&cluster).await else { return };
+        cluster.api.apply(&[listing("shut", json!({})), listing("common", json!({ "loggedIn": true }))]).await;
+
+        let created = run(&shell, None, "create key hook --service shut --expire-in 1d", "").await;
+        assert_eq!(said(&created), ["hook gains access to shut through key hook: always (the key's grant)"]);
+        for (service, status) in [("shut", 200), ("common", 403)] {
+            assert_eq!(cluster.call(&get(service, "/").token(created.out.trim())).await.status, status);
+        }
+
+        let deleted = run(&shell, None, "delete key hook", "").await;
+        assert_eq!(said(&deleted), ["hook loses access to shut through key hook (the key's grant)"]);
+    }
 }
 
 /// As the holder of `token`, or as root.

@@ -9,8 +9,8 @@ use octelium_actors::{
 };
 use octelium_api::{
     Kind, Object,
-    core::{Credential, Device, credential::Spec, device},
-    scope::Lists,
+    core::{Credential, Device, User, credential::Spec, device},
+    scope::{self, Lists},
 };
 use octelium_consensus::{Row, State, state::Term};
 use octelium_policy::{Policy, Value};
@@ -166,6 +166,18 @@ pub fn plain_keys(compiled: &Compiled, selection: &Selection, user: &UserEntry) 
     let all = state.owned_by(Kind::Credential, &user.reference.uid).map(|stored| &stored.object).filter(is_plain);
     let shown = all.filter(|key| !is_touched(compiled, key) && is_usable(compiled, key) && selection.may_get(key));
     shown.map(|key| key.name().to_owned()).collect()
+}
+
+/// Whether the User of this name was made for a key, and has no other Credential and no identity at a provider.
+pub fn has_only_own_key(state: &State, name: &str) -> bool {
+    let Some(stored) = state.row_by_name(Kind::User, name).map(|row| row.read()) else { return false };
+    let Object::User(User { spec: Some(spec), .. }) = &stored.object else { return false };
+    let is_own_key = |object: &Object| {
+        matches!(object, Object::Credential(it) if key::is_key(it)) && scope::is_own_user(object.name(), &stored.object)
+    };
+
+    let credentials = Vec::from_iter(state.rows_owned_by(Kind::Credential, stored.object.uid()).take(2));
+    spec.authentication.is_none() && matches!(&credentials[..], [only] if is_own_key(&only.read().object))
 }
 
 fn has_no_lists(key: &Spec) -> bool {

@@ -10,7 +10,7 @@ use octelium_actors::{
     reach::{Late, Reached, is_same_policy},
     sessions::UserEntry,
 };
-use octelium_api::control::access_change::Effect;
+use octelium_api::{Kind, control::access_change::Effect};
 use octelium_policy::Policy;
 
 use super::{
@@ -201,8 +201,8 @@ impl<'a> Sides<'a> {
 
     fn find(&mut self, holder: &str) -> Result<Vec<Finding>, Late> {
         let extent = self.extent(holder);
-        let had = self.old.grants(holder, &extent)?;
-        let has = self.new.grants(holder, &extent)?;
+        let had = self.old.grants(holder, &extent, self.new.review.compiled)?;
+        let has = self.new.grants(holder, &extent, self.old.review.compiled)?;
 
         let mut found = Vec::new();
         let earlier = Index::of(&had);
@@ -340,9 +340,17 @@ impl Side<'_> {
         }
     }
 
-    fn grants(&mut self, holder: &str, extent: &Extent) -> Result<Vec<Grant>, Late> {
+    /// `other` is the other side's state.
+    fn grants(&mut self, holder: &str, extent: &Extent, other: &Compiled) -> Result<Vec<Grant>, Late> {
         let targets = self.targets(extent)?;
-        self.review.grants(holder, &targets)
+        let mut grants = self.review.grants(holder, &targets)?;
+
+        // Of a User that comes or goes with its key, nobody can use more than the key, whose grants are all listed.
+        let is_only_here = other.state.row_by_name(Kind::User, holder).is_none();
+        if is_only_here && ways::has_only_own_key(&self.review.compiled.state, holder) {
+            grants.retain(|grant| !grant.through.is_empty());
+        }
+        Ok(grants)
     }
 
     fn targets(&mut self, extent: &Extent) -> Result<Vec<usize>, Late> {
