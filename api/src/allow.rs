@@ -110,15 +110,18 @@ pub fn summary(allow: &Allow) -> String {
     }
 }
 
-/// Who may call a Service, for a list. Such as `group staff; anybody at /hook`.
+/// Whom a Service itself admits, for a list. Such as `group staff; anybody at /hook`.
 pub fn callers(spec: &Spec) -> String {
     let asks_policies = spec.authorization.as_ref().is_some_and(|block| block.enable_anonymous);
     let has_parts = fields(spec).iter().any(|(path, _)| path != OF_SERVICE);
+    // Grants, shares and in edition 1 Policies admit callers whom it doesn't list.
+    let names_nobody = |allow: &Allow| !allow.logged_in && lists(allow).iter().all(|(.., names)| names.is_empty());
+    let listed = |allow: &Allow| if names_nobody(allow) { "none listed".to_owned() } else { summary(allow) };
     let own = match &spec.allow {
         _ if spec.is_anonymous && asks_policies => "anybody, by Policy".to_owned(),
         _ if spec.is_anonymous => "anybody".to_owned(),
-        Some(allow) if has_parts => format!("{}, with exceptions", summary(allow)),
-        Some(allow) => summary(allow),
+        Some(allow) if has_parts => format!("{}, with exceptions", listed(allow)),
+        Some(allow) => listed(allow),
         None if has_parts => "by Policy, with exceptions".to_owned(),
         None => "by Policy".to_owned(),
     };

@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use octelium_api::{Kind, Object, manifest, meta::CommonListOptions};
+use octelium_api::{
+    Kind, Object,
+    control::{AccessHolder, ListAccessRequest},
+    manifest,
+    meta::CommonListOptions,
+};
 
 use super::get::{form::Form, members, noun::Noun};
 use crate::{
@@ -17,6 +22,9 @@ use crate::{
     session::Cluster,
     targets::{Targets, Words},
 };
+
+/// The most callers that the description of a Service names.
+const ADMITTED_MAX: u32 = 10;
 
 /// What to describe.
 #[derive(Debug, clap::Args)]
@@ -82,23 +90,52 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 
     let mut texts = Vec::new();
     for object in &objects {
-        let members =
-            if object.kind() == Kind::Group { members::summary(cluster, object.name()).await } else { String::new() };
-        texts.push(text(object, members, &site, SystemTime::now()));
+        let people = match object.kind() {
+            Kind::Group => members::summary(cluster, object.name()).await,
+            // A review of each of many would take long.
+            Kind::Service if objects.len() == 1 => admitted(cluster, object.name()).await,
+            _ => String::new(),
+        };
+        texts.push(text(object, people, &site, SystemTime::now()));
     }
     output::result(&plain(&texts.join("\n")))?;
     failures.finish("the output is incomplete")
 }
 
-/// The columns of `get -o wide` and the metadata, one on each line, followed by `spec` and `status` as YAML.
-fn text(object: &Object, members: String, site: &Site, now: SystemTime) -> String {
+/// Who can call a Service, also by a grant, a share or a Policy. Empty if the caller may not review that.
+async fn admitted(cluster: &mut Cluster, service: &str) -> String {
+    let request = ListAccessRequest { service: service.to_owned(), page_size: ADMITTED_MAX, ..Default::default() };
+    let listed = Box::pin(cluster.control(async |control| control.list_access(request.clone()).await)).await;
+    let Ok(page) = listed else { return String::new() };
+
+    let mut names = Vec::from_iter(page.holders.iter().map(with_way));
+    if !page.next_page_token.is_empty() {
+        names.push(format!("… (`octeliumctl auth who-can call {service}` lists all)"));
+    }
+    names.join(", ")
+}
+
+/// A holder's name, with the key or other way in that it needs, if any.
+fn with_way(AccessHolder { name, grants, .. }: &AccessHolder) -> String {
+    match grants.first().filter(|_| grants.iter().all(|grant| !grant.through.is_empty())) {
+        Some(grant) => format!("{name} through {}", grant.through),
+        None => name.clone(),
+    }
+}
+
+/// The columns of `get -o wide` and the metadata, one on each line, followed by `spec` and `status` as YAML. `people` are a Group's
+/// members, or whom a Service admits.
+fn text(object: &Object, people: String, site: &Site, now: SystemTime) -> String {
     let metadata = object.metadata().cloned().unwrap_or_default();
     let mut fields: Vec<_> =
         columns::of(object.kind(), true).into_iter().zip(columns::cells(object, true, site, now)).collect();
     fields.insert(1, ("Kind", object.kind().to_string()));
+    fields.push(("Description", metadata.description));
+    match fields.iter().position(|(label, _)| *label == "Callers") {
+        Some(place) => fields.insert(place + 1, ("Admitted", people)),
+        None => fields.push(("Members", people)),
+    }
     fields.extend([
-        ("Description", metadata.description),
-        ("Members", members),
         ("Annotations", pairs(&metadata.annotations)),
         ("Tags", metadata.tags.join(",")),
         ("Created", metadata.created_at.map(|at| at.to_string()).unwrap_or_default()),

@@ -49,6 +49,10 @@ async fn what_commands_say_of_a_key_matches_its_requests() {
             assert_eq!(cluster.call(&get(service, "/").token(created.out.trim())).await.status, status);
         }
 
+        let described = run(&shell, None, "describe service shut", "").await.out;
+        let described = Vec::from_iter(described.split_whitespace()).join(" ");
+        assert!(described.contains("Callers: none listed Admitted: hook through key hook"), "{described}");
+
         let deleted = run(&shell, None, "delete key hook", "").await;
         assert_eq!(said(&deleted), ["hook loses access to shut through key hook (the key's grant)"]);
     }
