@@ -225,7 +225,9 @@ impl Inventory {
             Err(error) => return self.note_gap(path, error),
         };
         if let Content::File { bytes, .. } = &content {
-            self.spent_bytes += bytes.len();
+            if let Err(error) = self.spend(bytes.len()) {
+                self.note_gap(path, error);
+            }
             if kind == Kind::Unasked {
                 // It may hold secrets, and is never restored.
                 content = Content::Digest(digest(&SHA256, bytes).as_ref().to_vec());

@@ -17,6 +17,8 @@ use crate::support::{
 const HELPERS: &str = r#"repository() { git init -q -b main "$1"; git -C "$1" commit -q --allow-empty -m first; }
     hook() { mkdir -p "$(dirname "$1")"; printf '#!/bin/sh\n%s\n' "$PLANT" >"$1"; chmod +x "$1"; }
     is() { test "$(git config "$1")" = "$2"; }"#;
+/// The search has no budget for all of these.
+const LARGE_FILES: &str = "seq -f large/%g 300 | xargs mkdir -p; seq -f large/%g/.envrc 300 | xargs truncate -s 1M";
 
 struct Project {
     person: Person,
@@ -240,6 +242,8 @@ async fn files_that_other_tools_run_are_named() {
         python3 -c 'import os; [(os.mkdir("d" * 200), os.chdir("d" * 200)) for _ in range(25)]'"#;
     assert_has(&project.inside("", script).await, &[".mcp.json", "and 61 more", "cut short"]);
     project.outside("rm -r ddd*; git -C ../other config core.pager").await;
+
+    assert_has(&project.inside("", LARGE_FILES).await, &["cut short"]);
 }
 
 #[tokio::test]
