@@ -24,6 +24,8 @@ const BUDGET_BYTES: usize = 256 << 20;
 const ENTRY_BYTES: usize = 64;
 /// What reading a file costs, besides its content.
 const FILE_BYTES: usize = 4096;
+/// A file in the last two is a remote of the old style, which can lead git to any repository.
+const LIKE_HOOKS: [&str; 3] = ["hooks", "branches", "remotes"];
 
 /// The name of the directory, which is empty for any, and the name in it.
 static UNASKED: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
@@ -81,6 +83,7 @@ pub struct Inventory {
 struct Pending {
     path: PathBuf,
     is_in_git: bool,
+    /// Whether it is one of [`LIKE_HOOKS`].
     is_hooks: bool,
     is_unasked: bool,
 }
@@ -145,7 +148,8 @@ impl Inventory {
             if file_type.is_dir() {
                 let path = directory.path.join(name);
                 if !self.scope.roots.contains(&path) {
-                    queue.push_back(Pending { path, is_in_git, is_hooks: is_git && folded == "hooks", is_unasked });
+                    let is_hooks = is_git && LIKE_HOOKS.contains(&folded.as_str());
+                    queue.push_back(Pending { path, is_in_git, is_hooks, is_unasked });
                 }
                 continue;
             }

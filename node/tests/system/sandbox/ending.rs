@@ -185,6 +185,7 @@ async fn what_git_would_run_is_moved_aside_and_the_persons_own_stays() {
         git init --bare .git/modules/a; git -C .git/modules/a config core.worktree ../../..
         mkdir vendor/.git/rebase-merge; echo "exec $PLANT" >vendor/.git/rebase-merge/git-rebase-todo
         git config -f shared core.fsmonitor "$PLANT"; ln -sf ../../ran .git/COMMIT_EDITMSG
+        mkdir -p .git/remotes .git/branches; echo "URL: $HOME" >.git/remotes/origin; echo ~ >.git/branches/fork
         chmod 500 locked/.git; chmod 100 locked"#;
     let report = project.inside("", script).await;
     let named = [
@@ -202,6 +203,8 @@ async fn what_git_would_run_is_moved_aside_and_the_persons_own_stays() {
         "separate/.git",
         "git-rebase-todo",
         "shared",
+        "remotes/origin",
+        "branches/fork",
     ];
     for path in named {
         assert_has(&report, &[&format!("{path}.disarmed-")]);
