@@ -4,6 +4,7 @@
 use std::{
     ffi::OsStr,
     io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -54,7 +55,8 @@ pub fn run(record: &Record, scope: Scope, ever_writable: &[PathBuf], is_shared: 
         ending.report.failures.push(failure);
     }
     for (path, entry) in &inventory.entries {
-        if let Err(error) = ending.check(path.as_ref(), entry) {
+        let path = Path::new(path);
+        if let Err(error) = ending.check(path, entry).and_then(|()| ending.separate(path, entry)) {
             ending.report.failures.push(format!("cannot disarm {path:?} ({error}); check it before you run git"));
         }
     }
@@ -118,6 +120,15 @@ impl Ending<'_> {
         }
         self.report.disarmed.push(format!("restored {path:?} as it was before the run"));
         Ok(())
+    }
+
+    /// Gives a file with hard links an inode of its own. Through such a link, a later run could change it in a read-only
+    /// directory, which isn't searched.
+    fn separate(&self, path: &Path, Entry { content, .. }: &Entry) -> io::Result<()> {
+        let Content::File { bytes, mode } = content else { return Ok(()) };
+        let is_linked = files::metadata(path).is_ok_and(|file| file.nlink() > 1);
+        let is_named = self.targets.inventory.scope.roots.contains(path);
+        if is_linked && !is_named { files::write(path, bytes, *mode) } else { Ok(()) }
     }
 
     /// A new worktree has copies of the hooks that are under version control.

@@ -294,3 +294,16 @@ async fn one_command_or_the_next_run_finishes_a_killed_one() {
         project.outside(&format!("git status; is gc.auto {index}; test ! -L .git/config")).await;
     }
 }
+
+#[tokio::test]
+async fn a_hard_link_gives_no_later_run_a_read_only_file() {
+    let Some(project) = Project::new("(PLANT=true; hook .git/hooks/pre-commit)").await else { return };
+
+    let script = "repository vendor; cp -p .git/hooks/pre-commit copy; ln copy vendor/.git/hooks/pre-commit
+        git config extensions.worktreeConfig true; touch .git/empty; ln .git/empty .git/config.worktree";
+    project.inside("", script).await;
+    project.outside("test $(stat -c %h copy) = 1; test $(stat -c %h .git/empty) = 1").await;
+
+    project.inside("", r#"hook copy; echo "[core] fsmonitor = $PLANT" >.git/empty"#).await;
+    project.outside("git status; test -x vendor/.git/hooks/pre-commit; git -C vendor commit --allow-empty -m a").await;
+}
