@@ -12,6 +12,7 @@ use super::{
     files::{self, Changed, Content, OWNER_ONLY},
     git::{
         config::Config,
+        index::{self, Verdict},
         private::{self, ConfigCopy},
         settings::{self, Merged},
         targets::Targets,
@@ -56,14 +57,21 @@ pub fn run(record: &Record, scope: Scope, ever_writable: &[PathBuf], is_shared: 
     }
     for (path, entry) in &inventory.entries {
         let path = Path::new(path);
-        if let Err(error) = ending.check(path, entry).and_then(|()| ending.separate(path, entry)) {
-            ending.report.failures.push(format!("cannot disarm {path:?} ({error}); check it before you run git"));
+        if let Err(error) = ending.check(path, entry).and_then(|()| ending.separate(path, &entry.content)) {
+            ending.tell_failure(path, &error);
         }
     }
     for copy in &record.copies {
         if let Err(error) = ending.carry_over(copy, is_shared(copy.repository())) {
             let config = copy.repository().join("config");
             ending.report.failures.push(format!("cannot update {config:?} ({error}); check it before you run git"));
+        }
+    }
+
+    let mut judge = index::Judge::new(record.began);
+    for path in &inventory.indexes {
+        if let Err(error) = ending.check_index(path, &mut judge) {
+            ending.tell_failure(path, &error);
         }
     }
     ending.report
@@ -122,9 +130,17 @@ impl Ending<'_> {
         Ok(())
     }
 
+    fn check_index(&mut self, path: &Path, judge: &mut index::Judge) -> io::Result<()> {
+        match judge.judge(path)? {
+            Verdict::Untouched => Ok(()),
+            Verdict::Harmless(content) => self.separate(path, &content),
+            Verdict::Harmful => self.move_aside(path),
+        }
+    }
+
     /// Gives a file with hard links an inode of its own. Through such a link, a later run could change it in a read-only
     /// directory, which isn't searched.
-    fn separate(&self, path: &Path, Entry { content, .. }: &Entry) -> io::Result<()> {
+    fn separate(&self, path: &Path, content: &Content) -> io::Result<()> {
         let Content::File { bytes, mode } = content else { return Ok(()) };
         let is_linked = files::metadata(path).is_ok_and(|file| file.nlink() > 1);
         let is_named = self.targets.inventory.scope.roots.contains(path);
@@ -195,6 +211,10 @@ impl Ending<'_> {
             }
         }
         Ok(())
+    }
+
+    fn tell_failure(&mut self, path: &Path, error: &io::Error) {
+        self.report.failures.push(format!("cannot disarm {path:?} ({error}); check it before you run git"));
     }
 
     fn tell_left_out(&mut self, path: &Path, merged: &Merged, aside: &Path) {

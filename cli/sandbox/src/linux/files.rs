@@ -104,6 +104,10 @@ pub fn metadata(path: &Path) -> io::Result<Metadata> {
 }
 
 pub fn read(path: &Path) -> io::Result<Content> {
+    read_up_to(path, FILE_BYTES_MAX)
+}
+
+pub fn read_up_to(path: &Path, bytes_max: u64) -> io::Result<Content> {
     at_entry(path, 0, |entry| {
         let metadata = entry.symlink_metadata()?;
         if metadata.is_symlink() {
@@ -112,9 +116,9 @@ pub fn read(path: &Path) -> io::Result<Content> {
 
         let mut bytes = Vec::new();
         let is_read = metadata.is_file()
-            && metadata.len() <= FILE_BYTES_MAX
+            && metadata.len() <= bytes_max
             && (File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(entry))
-                .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
+                .and_then(|file| file.take(bytes_max).read_to_end(&mut bytes))
                 .is_ok();
         Ok(match is_read {
             true => Content::File { bytes, mode: metadata.mode() & 0o777 },

@@ -3,9 +3,10 @@
 //!
 //! `private.rs` gives the sandbox a copy of the settings, `config.rs` reads and edits them, and `settings.rs` carries over the
 //! harmless ones. `targets.rs` judges the paths and URLs in git's files, and `references.rs` finds the files that the
-//! person's own settings lead to.
+//! person's own settings lead to. `index.rs` judges the paths in an index.
 
 pub mod config;
+pub mod index;
 pub mod private;
 pub mod references;
 pub mod settings;

@@ -72,6 +72,8 @@ pub struct Inventory {
     pub scope: Scope,
     pub entries: Entries,
     pub git_directories: BTreeSet<PathBuf>,
+    /// They are too large to keep, so only the end reads them.
+    pub indexes: Vec<PathBuf>,
     /// The first path that could not be searched, and why.
     pub gap: Option<(PathBuf, io::Error)>,
     /// The directories that have a `.git`.
@@ -103,6 +105,7 @@ impl Inventory {
             scope,
             entries: Entries::new(),
             git_directories: BTreeSet::new(),
+            indexes: Vec::new(),
             gap: None,
             trees: Vec::new(),
             spent_bytes: 0,
@@ -152,6 +155,12 @@ impl Inventory {
                     queue.push_back(Pending { path, is_in_git, is_hooks, is_unasked });
                 }
                 continue;
+            }
+
+            let is_index = || folded == "index" || folded.starts_with("sharedindex.") && !folded.contains(ASIDE);
+            if is_git && file_type.is_file() && is_index() {
+                self.spend(FILE_BYTES)?;
+                self.indexes.push(directory.path.join(name));
             }
 
             let is_inert = directory.is_hooks && (folded.ends_with(".sample") || folded.contains(ASIDE));

@@ -307,3 +307,35 @@ async fn a_hard_link_gives_no_later_run_a_read_only_file() {
     project.inside("", r#"hook copy; echo "[core] fsmonitor = $PLANT" >.git/empty"#).await;
     project.outside("git status; test -x vendor/.git/hooks/pre-commit; git -C vendor commit --allow-empty -m a").await;
 }
+
+#[tokio::test]
+async fn an_index_that_leads_out_of_its_tree_is_moved_aside() {
+    let before = r#"repository ../other; git -C ../other config core.fsmonitor "$PLANT""#;
+    let Some(project) = Project::new(before).await else { return };
+
+    // git refuses to write such a path, so `sed` makes it. In version 4, its first dot is that of the previous path.
+    let script = r#"git worktree add tree; git init --object-format=sha256 sha256; git -C sha256 commit --allow-empty -m a
+        for name in absolute compressed split threads; do repository $name; done
+        git -C threads config index.threads 2
+        for name in . tree sha256 absolute compressed split threads; do (
+            cd $name; touch .- new; git add ./.-; git add -N new
+            git update-index --add --cacheinfo 160000,$(git rev-parse HEAD),.A/other
+        ) done
+        for name in compressed threads; do git -C $name update-index --index-version 4; done
+        git -C split update-index --split-index; git -C threads config --unset index.threads"#;
+    let report = project.inside("", script).await;
+    assert!(!report.contains("warning"), "{report}");
+
+    let script = "sed -i s,A/other,./other, .git/index .git/worktrees/tree/index split/.git/sharedindex.*
+        for name in sha256 compressed threads; do sed -i s,A/other,./other, $name/.git/index; done
+        sed -i s,.A/other,/a/other, absolute/.git/index";
+    let report = project.inside("", script).await;
+    for name in ["project", "sha256", "absolute", "compressed", "threads"] {
+        assert_has(&report, &[&format!("{name}/.git/index.disarmed-")]);
+    }
+    assert_has(&report, &["tree/index.disarmed-", "split/.git/sharedindex."]);
+    project.outside("git status; git reset").await;
+
+    // What was moved aside would have run.
+    project.outside("cp .git/index.disarmed-* .git/index; git status; rm ~/ran").await;
+}
