@@ -161,6 +161,9 @@ impl Ending<'_> {
 
     /// Replaces settings that the command has changed in place with their harmless part.
     fn filter(&mut self, path: &Path, merged: Merged, mode: u32) -> io::Result<()> {
+        if !merged.urls.is_empty() {
+            self.report.carried.push(format!("kept in {path:?}: {}", first(&merged.urls).join(", ")));
+        }
         if merged.left_out.is_empty() {
             return Ok(());
         }

@@ -339,3 +339,20 @@ async fn an_index_that_leads_out_of_its_tree_is_moved_aside() {
     // What was moved aside would have run.
     project.outside("cp .git/index.disarmed-* .git/index; git status; rm ~/ran").await;
 }
+
+#[tokio::test]
+async fn only_a_known_url_becomes_a_promisor() {
+    let before = "git remote add origin https://code.test/app.git; git remote add lazy https://code.test/lazy.git
+        git config remote.lazy.promisor true";
+    let Some(project) = Project::new(before).await else { return };
+
+    let script = "git config remote.origin.promisor true; git remote set-url lazy https://other.test/lazy.git
+        repository vendor; cd vendor; git remote add origin https://other.test/vendor.git
+        git config remote.origin.promisor true; git config remote.origin.partialCloneFilter blob:none
+        git config extensions.partialClone origin";
+    assert_has(&project.inside("", script).await, &["kept in", "https://other.test/vendor.git"]);
+
+    let check = "is remote.origin.promisor true; is remote.lazy.url https://code.test/lazy.git
+        cd vendor; is remote.origin.url https://other.test/vendor.git; fails grep -i -e promisor -e partial .git/config";
+    project.outside(check).await;
+}

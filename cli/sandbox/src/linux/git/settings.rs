@@ -17,7 +17,7 @@ const PLAIN: &str = "core.autocrlf core.bare core.eol core.ignorecase core.logal
     user.email user.name color.ui diff.algorithm fetch.prune gc.auto init.defaultbranch merge.conflictstyle merge.ff \
     pull.ff pull.rebase push.autosetupremote push.default rebase.autosquash rebase.autostash rerere.enabled";
 /// These are plain too, but only for a remote that has a URL. git takes the name of any other for a path.
-const OF_REMOTE: [&str; 6] = ["fetch", "gh-resolved", "partialclonefilter", "promisor", "prune", "tagopt"];
+const OF_REMOTE: [&str; 4] = ["fetch", "gh-resolved", "prune", "tagopt"];
 const VALUE_BYTES_MAX: usize = 4096;
 const SHOWN_CHARS_MAX: usize = 120;
 
@@ -25,6 +25,8 @@ pub struct Merged {
     pub text: Vec<u8>,
     /// The keys, quoted for a terminal. A URL has its value, since the person's next push may go there.
     pub carried: Vec<String>,
+    /// Those of `carried` that have a URL.
+    pub urls: Vec<String>,
     pub left_out: Vec<String>,
 }
 
@@ -45,6 +47,7 @@ pub fn merge(base: &Config, changed: &Config, onto: &Config, repository: &Path, 
 
     let mut changes = Values::new();
     let mut carried = Vec::new();
+    let mut with_urls = Vec::new();
     let mut left_out = Vec::new();
     for key in BTreeSet::from_iter(base.values.keys().chain(changed.values.keys())) {
         let values = changed.get(key);
@@ -60,13 +63,15 @@ pub fn merge(base: &Config, changed: &Config, onto: &Config, repository: &Path, 
             let may_be_url = matches!(key.name.as_str(), "url" | "pushurl" | "remote" | "pushremote" | "pushdefault");
             let urls = values.iter().flatten().filter(|value| may_be_url && value.contains([':', '/']));
             let label = shown(&name) + if values.is_empty() { " (removed)" } else { "" };
-            carried.push(urls.fold(label, |text, url| text + " = " + &shown(without_user(url))));
+            let shown_urls: String = urls.map(|url| format!(" = {}", shown(without_user(url)))).collect();
+            with_urls.extend((!shown_urls.is_empty()).then(|| label.clone() + &shown_urls));
+            carried.push(label + &shown_urls);
             changes.insert(key.clone(), values.to_vec());
         } else {
             left_out.push(shown(&name));
         }
     }
-    Merged { text: onto.with(&changes), carried, left_out }
+    Merged { text: onto.with(&changes), carried, urls: with_urls, left_out }
 }
 
 impl Judge<'_> {
@@ -84,8 +89,14 @@ impl Judge<'_> {
         match key.pattern().as_str() {
             "core.worktree" => all(&|tree| self.targets.is_tree_of(self.repository, tree)),
             "remote.*.url" if values.is_empty() => !self.is_in_tree(subsection),
+            // Even `git status` fetches missing objects from a promisor remote.
+            "remote.*.url" if self.is_promisor(subsection) => all(&|url| self.known_urls.contains(url)),
+            "remote.*.promisor" | "remote.*.partialclonefilter" => {
+                values.is_empty() || self.has_known_url(subsection) && all(&|_| true)
+            }
+            "extensions.partialclone" => values.len() <= 1 && all(&|remote| self.has_known_url(remote)),
             "remote.*.url" | "remote.*.pushurl" | "submodule.*.url" => all(&|url| self.is_url(url)),
-            "branch.*.remote" | "branch.*.pushremote" | "remote.pushdefault" | "extensions.partialclone" => {
+            "branch.*.remote" | "branch.*.pushremote" | "remote.pushdefault" => {
                 all(&|remote| remote == "." || self.has_url(remote) || self.is_url(remote))
             }
             "submodule.*.update" => all(&|mode| matches!(mode, "checkout" | "merge" | "none" | "rebase")),
@@ -100,9 +111,23 @@ impl Judge<'_> {
         self.known_urls.contains(url) || self.targets.is_harmless_url(url)
     }
 
+    /// Whether the remote is a promisor before the merge.
+    fn is_promisor(&self, remote: &str) -> bool {
+        let extension = Key { section: "extensions".into(), name: "partialclone".into() };
+        let is_set = |name| !self.onto.get(&key_of(remote, name)).is_empty();
+        let is_named = self.onto.get(&extension).iter().flatten().any(|named| named == remote);
+        is_named || is_set("promisor") || is_set("partialclonefilter")
+    }
+
+    /// Whether the remote has only URLs of the person's after the merge.
+    fn has_known_url(&self, remote: &str) -> bool {
+        let is_known = |url: &Option<String>| url.as_deref().is_some_and(|url| self.known_urls.contains(url));
+        self.has_url(remote) && self.changed.get(&key_of(remote, "url")).iter().all(is_known)
+    }
+
     /// Whether the remote has a URL after the merge.
     fn has_url(&self, remote: &str) -> bool {
-        let key = Key { section: format!("remote.{remote}").into(), name: "url".into() };
+        let key = key_of(remote, "url");
         // A new remote must have only one, since they are checked again for each key that names it.
         match self.changed.get(&key) {
             [] => false,
@@ -117,6 +142,10 @@ impl Judge<'_> {
             .iter()
             .any(|name| files::metadata(&self.repository.with_file_name(name)).is_ok())
     }
+}
+
+fn key_of(remote: &str, name: &str) -> Key {
+    Key { section: format!("remote.{remote}").into(), name: name.into() }
 }
 
 /// Whether it is short, is no option, can't drive a terminal, and was UTF-8.
