@@ -26,6 +26,9 @@ const ENTRY_BYTES: usize = 64;
 const FILE_BYTES: usize = 4096;
 /// A file in the last two is a remote of the old style, which can lead git to any repository.
 const LIKE_HOOKS: [&str; 3] = ["hooks", "branches", "remotes"];
+/// The directories that git uses in a repository. A bare one may have worktrees beside them.
+const OF_GIT: &str = "branches common hooks info lfs logs lost-found modules notes_merge_worktree objects \
+    octelium-config rebase-apply rebase-merge refs reftable remotes rr-cache sequencer svn worktrees";
 
 /// The name of the directory, which is empty for any, and the name in it.
 static UNASKED: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
@@ -112,7 +115,7 @@ impl Inventory {
         };
 
         for root in inventory.scope.roots.clone() {
-            let is_in_git = root.ancestors().any(|above| inventory.git_directories.contains(above));
+            let is_in_git = inventory.is_in_git(&root);
             let is_unasked = is_listed(&folded(root.parent().unwrap_or(&root)), &folded(&root));
             let mut queue = VecDeque::from([Pending { path: root, is_in_git, is_hooks: false, is_unasked }]);
             while let Some(directory) = queue.pop_front() {
@@ -125,6 +128,13 @@ impl Inventory {
             }
         }
         inventory
+    }
+
+    /// Whether it is one of the git directories that were found, or git's part of one.
+    pub fn is_in_git(&self, path: &Path) -> bool {
+        let mut steps = path.ancestors().zip(path.ancestors().skip(1));
+        self.git_directories.contains(path)
+            || steps.any(|(child, above)| self.git_directories.contains(above) && is_gits(&folded(above), &folded(child)))
     }
 
     fn search(&mut self, directory: &Pending, queue: &mut VecDeque<Pending>) -> io::Result<()> {
@@ -151,6 +161,7 @@ impl Inventory {
             if file_type.is_dir() {
                 let path = directory.path.join(name);
                 if !self.scope.roots.contains(&path) {
+                    let is_in_git = directory.is_in_git || is_git && is_gits(&own_name, folded);
                     let is_hooks = is_git && LIKE_HOOKS.contains(&folded.as_str());
                     queue.push_back(Pending { path, is_in_git, is_hooks, is_unasked });
                 }
@@ -270,6 +281,11 @@ impl Inventory {
             self.gap.get_or_insert((path.into(), error));
         }
     }
+}
+
+/// Whether a directory in a git directory belongs to git.
+fn is_gits(git_directory: &str, name: &str) -> bool {
+    git_directory == ".git" || OF_GIT.split_whitespace().any(|own| own == name)
 }
 
 fn is_listed(directory: &str, name: &str) -> bool {

@@ -356,3 +356,13 @@ async fn only_a_known_url_becomes_a_promisor() {
         cd vendor; is remote.origin.url https://other.test/vendor.git; fails grep -i -e promisor -e partial .git/config";
     project.outside(check).await;
 }
+
+#[tokio::test]
+async fn a_worktree_inside_a_bare_repository_keeps_its_links() {
+    let before = "git clone --bare . ../app.git; git -C ../app.git worktree add main";
+    let Some(project) = Project::new(before).await else { return };
+
+    let script = "mkdir -p node_modules/.bin; ln -s ../tool node_modules/.bin/tool; ln -s ../main ../refs/link";
+    assert_has(&report(run(&project.person, "cd ../app.git/main", "", script).await), &["refs/link.disarmed-"]);
+    project.outside("test -L ../app.git/main/node_modules/.bin/tool").await;
+}

@@ -42,8 +42,7 @@ impl Targets<'_> {
     /// Whether a value of `core.worktree` names the submodule that points back at this directory.
     pub fn is_tree_of(&self, directory: &Path, value: &str) -> bool {
         files::join(directory, value).is_some_and(|tree| {
-            let is_in_git = tree.ancestors().any(|above| self.inventory.git_directories.contains(above));
-            !is_in_git && self.git_directory_of(&tree).is_some_and(|named| named == directory)
+            !self.inventory.is_in_git(&tree) && self.git_directory_of(&tree).is_some_and(|named| named == directory)
         })
     }
 
