@@ -136,6 +136,7 @@ async fn other_settings_are_left_out_and_named() {
         ("remote.option.url", "ssh://-oProxyCommand=false/a"),
         ("remote.scheme.url", "other://code.test/a"),
         ("remote.link.url", "$PWD/link"),
+        ("remote.parent.url", "$PWD/bare.git/.."),
         ("branch.main.remote", "bare.git"),
         ("submodule.a.update", r#""!$PLANT""#),
     ];

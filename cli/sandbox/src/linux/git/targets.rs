@@ -6,14 +6,13 @@
 use std::{
     ffi::OsStr,
     os::unix::ffi::OsStrExt,
-    path::{Path, PathBuf},
+    path::{Component, Path, PathBuf},
 };
 
 use super::private::ConfigCopy;
 use crate::linux::{
-    files::{self, Content},
+    files::{self, Content, Directory},
     inventory::Inventory,
-    layout::Resolved,
 };
 
 const SCHEMES: [&str; 4] = ["https", "http", "ssh", "git"];
@@ -78,9 +77,24 @@ impl Targets<'_> {
 
     /// A push to a path runs the hooks there.
     fn is_harmless_path(&self, path: &Path) -> bool {
-        let Ok(Resolved { path, links }) = Resolved::of(path) else { return false };
-        let Inventory { scope, git_directories, .. } = self.inventory;
-        let is_disarmed = scope.roots.contains(&path) || git_directories.contains(&path.join(".git"));
-        links.is_empty() && (is_disarmed || !self.ever_writable.iter().any(|top| path.starts_with(top)))
+        let is_harmless = |path: &Path, is_disarmed: bool| {
+            let is_fixed = self.inventory.scope.roots.contains(path)
+                || !self.ever_writable.iter().any(|top| path.starts_with(top));
+            (is_disarmed || is_fixed) && Directory::open(path).is_ok()
+        };
+
+        // `git clone ../library` stores the path through the project. No link may ever replace the directory that it leaves.
+        let mut parts = path.components().peekable();
+        let mut target = PathBuf::from_iter(std::iter::from_fn(|| parts.next_if(|part| *part != Component::ParentDir)));
+        if parts.peek().is_some() && !is_harmless(&target, false) {
+            return false;
+        }
+        while parts.next_if_eq(&Component::ParentDir).is_some() {
+            target.pop();
+        }
+        target.extend(parts);
+
+        !target.components().any(|part| part == Component::ParentDir)
+            && is_harmless(&target, self.inventory.git_directories.contains(&target.join(".git")))
     }
 }
