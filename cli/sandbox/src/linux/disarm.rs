@@ -103,7 +103,8 @@ impl Ending<'_> {
                     None => Some(Config::default()),
                 };
                 if let Some((base, changed)) = base.zip(Config::parse(bytes)) {
-                    return self.filter(path, settings::merge(&base, &changed, &base, directory, &self.targets), *mode);
+                    let merged = settings::merge(&base, &changed, &base, &usual_path, &self.targets);
+                    return self.filter(path, merged, *mode);
                 }
                 false
             }
@@ -203,7 +204,7 @@ impl Ending<'_> {
                 self.report.disarmed.push(format!("left out of {config:?}: all of {aside:?}, for a syntax error"));
                 continue;
             };
-            let merged = settings::merge(&base, &changed, &onto, copy.repository(), &self.targets);
+            let merged = settings::merge(&base, &changed, &onto, &config, &self.targets);
             if !merged.carried.is_empty() {
                 files::write(&path, &merged.text, mode)?;
                 self.report.carried.push(format!("carried over to {config:?}: {}", first(&merged.carried).join(", ")));

@@ -367,3 +367,19 @@ async fn a_worktree_inside_a_bare_repository_keeps_its_links() {
     assert_has(&report(run(&project.person, "cd ../app.git/main", "", script).await), &["refs/link.disarmed-"]);
     project.outside("test -L ../app.git/main/node_modules/.bin/tool").await;
 }
+
+#[tokio::test]
+async fn only_a_new_repository_chooses_its_format() {
+    let Some(project) = Project::new("cp .git/config ~/before").await else { return };
+
+    let script = r#"git init --bare --object-format=sha256 new.git; echo '[core] bare = true' >.git/config.worktree
+        printf '[core]\nbare = true\nrepositoryFormatVersion = 2\n' >>.git/config
+        printf '[extensions]\nobjectFormat = sha256\nrefStorage = reftable\n' >>.git/config"#;
+    project.inside("", script).await;
+    let check = "cmp .git/config ~/before; fails grep bare .git/config.worktree
+        cd new.git; is core.bare true; is extensions.objectFormat sha256";
+    project.outside(check).await;
+
+    project.inside("", "git config core.repositoryFormatVersion 1").await;
+    project.outside("is core.repositoryFormatVersion 1; git status").await;
+}

@@ -9,9 +9,9 @@ use super::{
 use crate::linux::files;
 
 /// No value of these names a program, a file or a host.
-const PLAIN: &str = "core.autocrlf core.bare core.eol core.ignorecase core.logallrefupdates core.precomposeunicode \
-    core.quotepath core.repositoryformatversion core.safecrlf core.sparsecheckout core.sparsecheckoutcone core.symlinks \
-    extensions.objectformat extensions.refstorage extensions.relativeworktrees extensions.worktreeconfig index.sparse \
+const PLAIN: &str = "core.autocrlf core.eol core.ignorecase core.logallrefupdates core.precomposeunicode \
+    core.quotepath core.safecrlf core.sparsecheckout core.sparsecheckoutcone core.symlinks \
+    extensions.relativeworktrees extensions.worktreeconfig index.sparse \
     branch.*.description branch.*.gh-merge-base branch.*.merge branch.*.rebase branch.*.vscode-merge-base \
     submodule.active submodule.*.active submodule.*.branch lfs.repositoryformatversion lfs.*.access lfs.*.locksverify \
     user.email user.name color.ui diff.algorithm fetch.prune gc.auto init.defaultbranch merge.conflictstyle merge.ff \
@@ -36,14 +36,21 @@ struct Judge<'a> {
     /// The URLs of the person's own remotes, which the command may rename.
     known_urls: BTreeSet<&'a str>,
     repository: &'a Path,
+    /// Whether these are the main settings of a repository that the command has made.
+    is_new: bool,
     targets: &'a Targets<'a>,
 }
 
 /// Applies the harmless differences between `base` and `changed` to `onto`. Where that differs from `base` too, it wins.
-pub fn merge(base: &Config, changed: &Config, onto: &Config, repository: &Path, targets: &Targets) -> Merged {
+/// `file` is the path at which git reads them.
+pub fn merge(base: &Config, changed: &Config, onto: &Config, file: &Path, targets: &Targets) -> Merged {
+    let repository = file.parent().unwrap_or(file);
+    let is_main = file.ends_with("config") && targets.inventory.git_directories.contains(repository);
+    let is_new = is_main && onto.values.is_empty();
+
     let remotes = onto.values.iter().filter(|(key, _)| key.pattern() == "remote.*.url");
     let known_urls = remotes.flat_map(|(_, urls)| urls.iter().flatten()).map(String::as_str).collect();
-    let judge = Judge { changed, onto, known_urls, repository, targets };
+    let judge = Judge { changed, onto, known_urls, repository, is_new, targets };
 
     let mut changes = Values::new();
     let mut carried = Vec::new();
@@ -87,6 +94,15 @@ impl Judge<'_> {
         }
 
         match key.pattern().as_str() {
+            // Another value would break an existing repository.
+            "core.bare" | "core.repositoryformatversion" | "extensions.objectformat" | "extensions.refstorage"
+                if self.is_new =>
+            {
+                all(&|_| true)
+            }
+            "core.repositoryformatversion" => self.onto.get(key) == [Some("0".into())] && values == [Some("1".into())],
+            // git removes it when it turns on `extensions.worktreeConfig`, or all worktrees would count as bare.
+            "core.bare" => values.is_empty(),
             "core.worktree" => all(&|tree| self.targets.is_tree_of(self.repository, tree)),
             "remote.*.url" if values.is_empty() => !self.is_in_tree(subsection),
             // Even `git status` fetches missing objects from a promisor remote.
