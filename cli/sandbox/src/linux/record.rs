@@ -66,6 +66,14 @@ pub fn finish(output: Output) -> Result<Finished, Error> {
     Ok(finished)
 }
 
+impl Record {
+    fn write(&self, directory: &Path) -> Result<(), Error> {
+        let file = directory.join(FILE);
+        let bytes = postcard::to_allocvec(self).map_err(io::Error::other)?;
+        files::write(&file, &bytes, OWNER_ONLY).map_err(at(&file))
+    }
+}
+
 impl Run {
     /// Gives the sandbox its copies of git's settings, and records the rest.
     pub fn begin(layout: &mut Layout) -> Result<Self, Error> {
@@ -78,44 +86,49 @@ impl Run {
 
         let mut copies = Vec::new();
         for repository in layout.repositories.clone() {
-            let config = repository.join("config");
-            if !layout.mounts.is_writable(&config) {
+            if !layout.mounts.is_writable(&repository.join("config")) {
                 continue;
             }
             let place = make(&directory.join(copies.len().to_string()))?;
             match private::ConfigCopy::new(&repository, &place, is_shared(&repository, &others)) {
-                Ok(copy) => {
-                    layout.mounts.replace(&repository.join(private::DIRECTORY), place);
-                    copies.push(copy);
-                }
-                Err(error) => {
-                    layout.warnings.insert(format!("the sandbox gets no copy of {config:?} to change: {error}"));
-                    git::protect_file(layout, &config);
-                }
+                Ok(copy) => copies.push(copy),
+                Err(error) => go_without_copy(layout, &repository, &error),
             }
         }
 
+        // If the start gets no further, this is enough to undo the links. It has no roots, since no command has run.
+        let mut record = Record {
+            project: layout.project.clone().into(),
+            roots: Vec::new(),
+            trusted: Vec::new(),
+            began,
+            copies,
+            references: References::default(),
+            entries: Entries::new(),
+            is_partial: false,
+        };
+        record.write(&directory)?;
+        record.copies.retain(|copy| {
+            let diverted = copy.divert(is_shared(copy.repository(), &others));
+            match &diverted {
+                Ok(()) => layout.mounts.replace(&copy.repository().join(private::DIRECTORY), copy.place().into()),
+                Err(error) => go_without_copy(layout, copy.repository(), error),
+            }
+            diverted.is_ok()
+        });
+
         let roots = layout.writable.iter().cloned().collect();
         let mut inventory = Inventory::of(Scope { roots, trusted: Default::default(), began: None });
-        let references = References::of(&persons_entries(&inventory, &others), &copies, &layout.home);
-        inventory.add(&references);
+        record.references = References::of(&persons_entries(&inventory, &others), &record.copies, &layout.home);
+        inventory.add(&record.references);
 
         let is_in_roots = |path: &&Path| layout.writable.iter().any(|root| path.starts_with(root));
         let trusted = layout.mounts.unchangeable().filter(is_in_roots);
-        let record = Record {
-            project: layout.project.clone().into(),
-            roots: layout.writable.iter().map(OsString::from).collect(),
-            trusted: trusted.filter_map(|path| Some((path.into(), Identity::of(path)?))).collect(),
-            began,
-            copies,
-            references,
-            entries: persons_entries(&inventory, &others),
-            is_partial: inventory.gap.is_some() || others.iter().any(|other| other.record.is_partial),
-        };
-
-        let file = directory.join(FILE);
-        let bytes = postcard::to_allocvec(&record).map_err(io::Error::other)?;
-        files::write(&file, &bytes, OWNER_ONLY).map_err(at(&file))?;
+        record.roots = layout.writable.iter().map(OsString::from).collect();
+        record.trusted = trusted.filter_map(|path| Some((path.into(), Identity::of(path)?))).collect();
+        record.entries = persons_entries(&inventory, &others);
+        record.is_partial = inventory.gap.is_some() || others.iter().any(|other| other.record.is_partial);
+        record.write(&directory)?;
         Ok(Self { directory, record, lock: Some(own_lock) })
     }
 
@@ -153,7 +166,7 @@ impl Run {
             let record = match fs::read(&file).and_then(|bytes| postcard::from_bytes(&bytes).map_err(io::Error::other))
             {
                 Ok(record) => record,
-                // That run has never started its command, or is finished.
+                // That run has changed nothing yet, or is finished.
                 Err(error) if error.kind() == ErrorKind::NotFound => {
                     fs::remove_dir_all(&directory).ok();
                     continue;
@@ -165,6 +178,12 @@ impl Run {
         }
         Ok(runs)
     }
+}
+
+fn go_without_copy(layout: &mut Layout, repository: &Path, error: &io::Error) {
+    let config = repository.join("config");
+    layout.warnings.insert(format!("the sandbox gets no copy of {config:?} to change: {error}"));
+    git::protect_file(layout, &config);
 }
 
 /// Where another run is unfinished, only its record tells the person's files from those of its command.

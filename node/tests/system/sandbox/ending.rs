@@ -49,6 +49,10 @@ impl Project {
         report(run(&self.person, "", flags, &format!("exec 2>&1\n{}", self.script(script))).await)
     }
 
+    async fn ctl(&self, line: &str) -> Run {
+        output(&mut self.person.ctl(&Vec::from_iter(line.split(' ')))).await
+    }
+
     /// Returns once `first` has run. `second` follows at [`resume`].
     async fn start(&self, first: &str, second: &str) -> Child {
         let script = self.script(&format!("{{\n{first}\n}} >&2; echo; read line\n{second}"));
@@ -382,4 +386,17 @@ async fn only_a_new_repository_chooses_its_format() {
 
     project.inside("", "git config core.repositoryFormatVersion 1").await;
     project.outside("is core.repositoryFormatVersion 1; git status").await;
+}
+
+#[tokio::test]
+async fn a_start_that_is_killed_can_be_finished() {
+    let Some(project) = Project::new("truncate -s 500K .git/hooks/large; cp .git/config ~/before").await else { return };
+
+    // The limit ends `run` when it records the hook.
+    let program = project.person.program.display();
+    let start = format!("fails sh -c 'ulimit -c 0; ulimit -f 100; exec {program} run --sandbox -- true'");
+    project.outside(&format!("{start}; test -L .git/config")).await;
+
+    assert_has(&report(project.ctl("finish sandbox").await), &["finished: 1"]);
+    project.outside("test ! -L .git/config; cmp .git/config ~/before; test -f .git/hooks/large").await;
 }

@@ -29,24 +29,33 @@ pub struct ConfigCopy {
 impl ConfigCopy {
     /// `is_shared` says that another run has made the link, which its command may have replaced since.
     pub fn new(repository: &Path, place: &Path, is_shared: bool) -> io::Result<Self> {
-        let config = repository.join("config");
-        let target = repository.join(TARGET);
-        let source = if is_shared || is_link(&files::read(&config)?) { outside(repository) } else { config.clone() };
-        let Content::File { bytes, mode } = files::read(&source)? else {
+        let Content::File { bytes, .. } = files::read(&source(repository, is_shared)?)? else {
             return Err(io::Error::other("it is no regular file"));
         };
         fs::write(place.join("config"), &bytes)?;
-
-        if !is_shared || source == config {
-            files::create_directory(&repository.join(DIRECTORY))?;
-            // It is a new file, since an earlier run may have made a hard link to the old one.
-            files::write(&target, &bytes, mode)?;
-            if let Err(error) = files::link(&config, TARGET) {
-                restore(repository)?;
-                return Err(error);
-            }
-        }
         Ok(Self { repository: repository.into(), place: place.into(), base: bytes })
+    }
+
+    /// Makes the link, unless another run has.
+    pub fn divert(&self, is_shared: bool) -> io::Result<()> {
+        let repository = self.repository();
+        let config = repository.join("config");
+        let source = source(repository, is_shared)?;
+        if is_shared && source != config {
+            return Ok(());
+        }
+
+        let Content::File { bytes, mode } = files::read(&source)? else {
+            return Err(io::Error::other("it is no regular file"));
+        };
+        files::create_directory(&repository.join(DIRECTORY))?;
+        // It is a new file, since an earlier run may have made a hard link to the old one.
+        files::write(&repository.join(TARGET), &bytes, mode)?;
+        files::link(&config, TARGET).or_else(|error| restore(repository).and(Err(error)))
+    }
+
+    pub fn place(&self) -> &Path {
+        self.place.as_ref()
     }
 
     pub fn repository(&self) -> &Path {
@@ -60,7 +69,7 @@ impl ConfigCopy {
 
     /// The settings as the command has left them.
     pub fn read(&self) -> io::Result<Content> {
-        let place = Path::new(&self.place);
+        let place = self.place();
         Directory::open(place)?.unlock(0o700);
         files::read(&place.join("config"))
     }
@@ -69,6 +78,12 @@ impl ConfigCopy {
     pub fn release(&self, is_shared: bool) -> io::Result<()> {
         if is_shared { files::link(&self.repository().join("config"), TARGET) } else { restore(self.repository()) }
     }
+}
+
+/// The person's file at the start of a run.
+fn source(repository: &Path, is_shared: bool) -> io::Result<PathBuf> {
+    let config = repository.join("config");
+    Ok(if is_shared || is_link(&files::read(&config)?) { outside(repository) } else { config })
 }
 
 fn restore(repository: &Path) -> io::Result<()> {
