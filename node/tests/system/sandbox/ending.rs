@@ -263,7 +263,7 @@ async fn changes_outside_and_in_other_sandboxes_are_kept() {
     let first = project.start(&format!(r#"{plant}; git config core.fsmonitor "$PLANT""#), later).await;
     let second = project.start("fails git config core.fsmonitor; git config pull.rebase true", plant).await;
 
-    let meanwhile = "git status; git config alias.mine '!true'; git config user.email mine@example.com
+    let meanwhile = "git status; git init; git config alias.mine '!true'; git config user.email mine@example.com
         (PLANT=true; hook .git/hooks/pre-commit)";
     project.outside(meanwhile).await;
     assert_has(&resume(first).await, &[r#""user.email" (also changed outside)"#]);
@@ -272,7 +272,7 @@ async fn changes_outside_and_in_other_sandboxes_are_kept() {
     resume(second).await;
     let check =
         "is pull.ff only; is pull.rebase true; git mine; grep mine@example.com .git/config; test ! -L .git/config
-        test -x .git/hooks/pre-commit; git status; git -C node_modules/a status";
+        test -x .git/hooks/pre-commit; git status; git -C node_modules/a status; is core.filemode true";
     project.outside(check).await;
 }
 

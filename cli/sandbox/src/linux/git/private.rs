@@ -12,6 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use super::config::{Config, Key};
 use crate::linux::files::{self, Content, Directory};
 
 pub const DIRECTORY: &str = "octelium-config";
@@ -76,7 +77,26 @@ impl ConfigCopy {
 
     /// Puts the person's file back, unless another run still needs the link.
     pub fn release(&self, is_shared: bool) -> io::Result<()> {
-        if is_shared { files::link(&self.repository().join("config"), TARGET) } else { restore(self.repository()) }
+        if is_shared {
+            files::link(&self.repository().join("config"), TARGET)?;
+        } else {
+            restore(self.repository())?;
+        }
+        self.restore_file_mode()
+    }
+
+    /// `git init` outside turns `core.filemode` off, because it tests that on the link.
+    fn restore_file_mode(&self) -> io::Result<()> {
+        let path = outside(self.repository());
+        let Content::File { bytes, mode } = files::read(&path)? else { return Ok(()) };
+        let Some((base, current)) = Config::parse(&self.base).zip(Config::parse(&bytes)) else { return Ok(()) };
+
+        let key = Key { section: "core".into(), name: "filemode".into() };
+        let earlier = base.get(&key).to_vec();
+        if current.get(&key) == earlier || current.get(&key) != [Some("false".into())] {
+            return Ok(());
+        }
+        files::write(&path, &current.with(&[(key, earlier)].into()), mode)
     }
 }
 
