@@ -269,7 +269,7 @@ impl Command {
     fn needs_cluster(&self) -> bool {
         match self {
             Self::Version(_) | Self::Completion(_) | Self::Config(_) | Self::Explain(_) => false,
-            Self::Operate(operate::Command::Finish(operate::Finish::Sandbox)) => false,
+            Self::Operate(operate::Command::Finish(operate::Finish::Sandbox { .. })) => false,
             Self::Import(arguments) => arguments.migration().is_some(),
             Self::Mcp(arguments) => arguments.serve().is_none(),
             Self::Check(arguments) => arguments.ingress().is_none(),
@@ -345,7 +345,9 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Check(arguments) if let Some(arguments) = arguments.ingress() => {
             return check::ingress::run(arguments);
         }
-        Command::Operate(operate::Command::Finish(operate::Finish::Sandbox)) => return run::finish_sandboxes(),
+        Command::Operate(operate::Command::Finish(operate::Finish::Sandbox { discard })) => {
+            return run::finish_sandboxes(*discard);
+        }
         Command::Logout => return logout::run(&mut open()?).await,
         _ => {}
     }

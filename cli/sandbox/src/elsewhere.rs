@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use crate::{Bridge, Error, Finished, Options, Output};
+use crate::{Bridge, Error, Finished, Incomplete, Options, Output};
 
 /// There is none on this system.
 pub struct Sandbox(());
@@ -20,7 +20,7 @@ impl Sandbox {
 }
 
 /// Finds nothing, since no sandbox has run.
-pub fn finish(_: Output) -> Result<Finished, Error> {
+pub fn finish(_: Incomplete, _: Output) -> Result<Finished, Error> {
     Ok(Finished::default())
 }
 

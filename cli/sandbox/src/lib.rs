@@ -51,6 +51,17 @@ pub struct Output {
     pub warn: fn(&str),
 }
 
+/// What [`finish`] does with the sandboxes whose end could not search or disarm everything.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Incomplete {
+    /// Leaves them, unless a path that was missing is back.
+    Skip,
+    /// Tries again.
+    Retry,
+    /// Tries a last time, and forgets them.
+    Discard,
+}
+
 /// What [`finish`] has found.
 #[derive(Default)]
 pub struct Finished {

@@ -92,7 +92,11 @@ pub enum Finish {
     Upgrade(upgrade::Arguments),
     /// After `run --sandbox` was killed, disarm what its command has left for git to run. Works offline, in any directory
     #[command(alias = "sandboxes")]
-    Sandbox,
+    Sandbox {
+        /// Forget the sandboxes that still can't be searched or disarmed, such as that of a deleted project
+        #[arg(long)]
+        discard: bool,
+    },
 }
 
 /// Runs the command.
@@ -113,7 +117,7 @@ pub(crate) async fn run(cluster: &mut Cluster, command: &Command) -> anyhow::Res
         Command::Drain(Node::Node(which)) => nodes::drain(cluster, which, true).await,
         Command::Undrain(Node::Node(which)) => nodes::drain(cluster, which, false).await,
         Command::Finish(Finish::Upgrade(arguments)) => upgrade::finish(cluster, arguments).await,
-        Command::Finish(Finish::Sandbox) => finish_sandboxes(),
+        Command::Finish(Finish::Sandbox { discard }) => finish_sandboxes(*discard),
         Command::Rotate(Rotate::Key(rotation)) => Box::pin(key::rotate(cluster, rotation)).await,
         Command::Rotate(Rotate::Cluster(arguments)) => Box::pin(rotate::run(cluster, arguments)).await,
     }

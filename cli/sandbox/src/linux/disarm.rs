@@ -31,6 +31,8 @@ pub struct Report {
     disarmed: Vec<String>,
     unasked: Vec<PathBuf>,
     failures: Vec<String>,
+    /// The repositories whose copies a second attempt must leave alone.
+    pub settled: Vec<PathBuf>,
 }
 
 struct Ending<'a> {
@@ -43,9 +45,12 @@ struct Ending<'a> {
 pub fn run(record: &Record, scope: Scope, ever_writable: &[PathBuf], is_shared: impl Fn(&Path) -> bool) -> Report {
     let mut inventory = Inventory::of(scope);
     inventory.add(&record.references);
-    for copy in record.copies.iter().filter(|copy| copy.is_diverted()) {
+    for copy in record.copies.iter().filter(|copy| copy.is_settled || copy.is_diverted()) {
         // Whatever has replaced the link is merged below.
         inventory.entries.remove(copy.repository().join("config").as_os_str());
+        if copy.is_settled {
+            inventory.entries.remove(private::outside(copy.repository()).as_os_str());
+        }
     }
 
     let targets = Targets { inventory: &inventory, copies: &record.copies, ever_writable };
@@ -61,8 +66,13 @@ pub fn run(record: &Record, scope: Scope, ever_writable: &[PathBuf], is_shared: 
             ending.tell_failure(path, &error);
         }
     }
-    for copy in &record.copies {
-        if let Err(error) = ending.carry_over(copy, is_shared(copy.repository())) {
+    for copy in record.copies.iter().filter(|copy| !copy.is_settled) {
+        let carried = ending.carry_over(copy, is_shared(copy.repository()));
+        let is_released = carried.is_ok() || !copy.is_diverted();
+        if is_released && files::metadata(copy.repository()).is_ok() {
+            ending.report.settled.push(copy.repository().into());
+        }
+        if let Err(error) = carried {
             let config = copy.repository().join("config");
             ending.report.failures.push(format!("cannot update {config:?} ({error}); check it before you run git"));
         }

@@ -115,6 +115,12 @@ impl Inventory {
         };
 
         for root in inventory.scope.roots.clone() {
+            if let Err(error) = files::metadata(&root) {
+                // It may have been renamed, or its disk may not be mounted.
+                inventory.gap.get_or_insert((root, error));
+                continue;
+            }
+
             let is_in_git = inventory.is_in_git(&root);
             let is_unasked = is_listed(&folded(root.parent().unwrap_or(&root)), &folded(&root));
             let mut queue = VecDeque::from([Pending { path: root, is_in_git, is_hooks: false, is_unasked }]);
@@ -134,7 +140,8 @@ impl Inventory {
     pub fn is_in_git(&self, path: &Path) -> bool {
         let mut steps = path.ancestors().zip(path.ancestors().skip(1));
         self.git_directories.contains(path)
-            || steps.any(|(child, above)| self.git_directories.contains(above) && is_gits(&folded(above), &folded(child)))
+            || steps
+                .any(|(child, above)| self.git_directories.contains(above) && is_gits(&folded(above), &folded(child)))
     }
 
     fn search(&mut self, directory: &Pending, queue: &mut VecDeque<Pending>) -> io::Result<()> {

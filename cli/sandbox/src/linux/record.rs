@@ -20,7 +20,7 @@ use super::{
     layout::Layout,
     state::{State, make},
 };
-use crate::{Error, Finished, Output};
+use crate::{Error, Finished, Incomplete, Output};
 
 const FILE: &str = "record";
 
@@ -37,6 +37,17 @@ pub struct Record {
     pub entries: Entries,
     /// Whether `entries` lacks some, since the search was cut short.
     pub is_partial: bool,
+    stage: Stage,
+}
+
+/// Only a run that is `Begun` matters to the others. Otherwise, they would undo the person's changes for as long as it is kept.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Stage {
+    Begun,
+    /// Its end has missed a root, and is repeated once all are back.
+    Missing,
+    /// Its end has missed something else, and is repeated only if the person asks.
+    Incomplete,
 }
 
 pub struct Run {
@@ -46,27 +57,44 @@ pub struct Run {
     lock: Option<File>,
 }
 
-/// Finishes this person's sandboxes whose `run` was killed.
+/// Finishes this person's sandboxes whose `run` was killed, or whose end was incomplete.
 ///
 /// # Errors
 /// If the state can't be read.
-pub fn finish(output: Output) -> Result<Finished, Error> {
+pub fn finish(incomplete: Incomplete, output: Output) -> Result<Finished, Error> {
     let mut finished = Finished::default();
     let Some(state) = State::existing() else { return Ok(finished) };
     let _turn = lock(&state.runs()?)?;
 
+    let is_due = |run: &Run| match run.record.stage {
+        Stage::Begun => run.lock.is_some(),
+        Stage::Missing if run.record.has_its_roots() => true,
+        Stage::Missing | Stage::Incomplete => incomplete != Incomplete::Skip,
+    };
     let mut runs = Run::all(&state)?;
-    while let Some(index) = runs.iter().position(|run| run.lock.is_some()) {
+    while let Some(index) = runs.iter().position(is_due) {
         let run = runs.remove(index);
-        (output.warn)(&format!("finishing the sandbox in {:?}, whose `run` was killed", run.record.project));
-        finished.is_incomplete |= !run.finish(&runs, &state, output)?;
+        let cause = if run.record.stage == Stage::Begun { "`run` was killed" } else { "end was incomplete" };
+        (output.warn)(&format!("finishing the sandbox in {:?}, whose {cause}", run.record.project));
+        finished.is_incomplete |= !run.finish(&runs, &state, incomplete, output)?;
         finished.ended += 1;
     }
-    finished.running = runs.len();
+    finished.running = runs.iter().filter(|run| run.is_begun()).count();
     Ok(finished)
 }
 
 impl Record {
+    fn has_its_roots(&self) -> bool {
+        self.roots.iter().all(|root| files::metadata(root.as_ref()).is_ok())
+    }
+
+    /// Whether finishing it does all that `later` still needs. A project that is too large would otherwise keep a record for
+    /// each of its runs.
+    fn covers(&self, later: &Self) -> bool {
+        let is_alike = self.stage == later.stage && self.roots == later.roots;
+        is_alike && self.began < later.began && later.copies.iter().all(|copy| copy.is_settled)
+    }
+
     fn write(&self, directory: &Path) -> Result<(), Error> {
         let file = directory.join(FILE);
         let bytes = postcard::to_allocvec(self).map_err(io::Error::other)?;
@@ -79,7 +107,8 @@ impl Run {
     pub fn begin(layout: &mut Layout) -> Result<Self, Error> {
         let runs = layout.state.runs()?;
         let _turn = lock(&runs)?;
-        let others = Self::all(&layout.state)?;
+        let mut others = Self::all(&layout.state)?;
+        others.retain(Self::is_begun);
         let directory = make(&runs.join(files::random_name()))?;
         let own_lock = lock(&directory)?;
         let began = Changed::of(&own_lock.metadata()?);
@@ -106,6 +135,7 @@ impl Run {
             references: References::default(),
             entries: Entries::new(),
             is_partial: false,
+            stage: Stage::Begun,
         };
         record.write(&directory)?;
         record.copies.retain(|copy| {
@@ -137,11 +167,15 @@ impl Run {
         let _turn = lock(&state.runs()?)?;
         let mut others = Self::all(state)?;
         others.retain(|other| other.directory != self.directory);
-        self.finish(&others, state, output).map(drop)
+        self.finish(&others, state, Incomplete::Skip, output).map(drop)
     }
 
-    /// Returns whether all was searched and disarmed.
-    fn finish(self, others: &[Self], state: &State, output: Output) -> Result<bool, Error> {
+    fn is_begun(&self) -> bool {
+        self.record.stage == Stage::Begun
+    }
+
+    /// Returns whether nothing is left to do.
+    fn finish(mut self, others: &[Self], state: &State, incomplete: Incomplete, output: Output) -> Result<bool, Error> {
         let record = &self.record;
         let trusted = record.trusted.iter().filter(|(path, then)| Identity::of(path.as_ref()).as_ref() == Some(then));
         let scope = Scope {
@@ -150,13 +184,25 @@ impl Run {
             began: Some(record.began),
         };
         let report = disarm::run(record, scope, &state.ever_writable()?, |repository| is_shared(repository, others));
+        for copy in &mut self.record.copies {
+            copy.is_settled |= report.settled.iter().any(|settled| settled == copy.repository());
+        }
+
         let is_complete = report.print(output);
+        let is_done = is_complete || incomplete == Incomplete::Discard;
+        if !is_done {
+            (output.warn)("fix that and run `octeliumctl finish sandbox`, or add --discard to give up");
+            self.record.stage = if self.record.has_its_roots() { Stage::Incomplete } else { Stage::Missing };
+            if !others.iter().any(|other| other.record.covers(&self.record)) {
+                return self.record.write(&self.directory).map(|()| false);
+            }
+        }
 
         // It goes first, since the command may have made its copies hard to remove.
         let file = self.directory.join(FILE);
         fs::remove_file(&file).map_err(at(&file))?;
         fs::remove_dir_all(&self.directory).ok();
-        Ok(is_complete)
+        Ok(is_done)
     }
 
     fn all(state: &State) -> Result<Vec<Self>, Error> {
@@ -204,7 +250,8 @@ fn persons_entries(inventory: &Inventory, others: &[Run]) -> Entries {
 }
 
 fn is_shared(repository: &Path, others: &[Run]) -> bool {
-    others.iter().flat_map(|other| &other.record.copies).any(|copy| copy.repository() == repository)
+    let begun = others.iter().filter(|other| other.is_begun());
+    begun.flat_map(|other| &other.record.copies).any(|copy| copy.repository() == repository)
 }
 
 /// Waits for the lock, which lasts until the file is closed.

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use octelium_api::control::CreateTaskResponse;
-use octelium_sandbox::{Bridge, Options, Output, Port, Sandbox};
+use octelium_sandbox::{Bridge, Incomplete, Options, Output, Port, Sandbox};
 
 use super::{
     Arguments, agents, credentials,
@@ -58,8 +58,9 @@ fn port(text: &str) -> Result<Port, &'static str> {
 ///
 /// # Errors
 /// If something could not be searched or disarmed.
-pub fn finish_sandboxes() -> anyhow::Result<()> {
-    let finished = octelium_sandbox::finish(OUTPUT)?;
+pub fn finish_sandboxes(discards: bool) -> anyhow::Result<()> {
+    let incomplete = if discards { Incomplete::Discard } else { Incomplete::Retry };
+    let finished = octelium_sandbox::finish(incomplete, OUTPUT)?;
     ensure!(!finished.is_incomplete, "git may still run what a sandbox has left; see the warnings above");
     output::note(&format!("sandboxes finished: {}, still running: {}", finished.ended, finished.running));
     Ok(())
@@ -69,7 +70,7 @@ pub fn finish_sandboxes() -> anyhow::Result<()> {
 pub(super) fn prepare(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<Option<Sandbox>> {
     let flags = &arguments.confinement;
     // Without a sandbox, it matters even more, since the command would run what an earlier one has left.
-    if let Err(error) = octelium_sandbox::finish(OUTPUT) {
+    if let Err(error) = octelium_sandbox::finish(Incomplete::Skip, OUTPUT) {
         output::warning(&format!("an earlier sandbox may be unfinished: {:#}", anyhow::Error::from(error)));
     }
     if !flags.sandbox {

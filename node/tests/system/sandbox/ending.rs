@@ -390,7 +390,9 @@ async fn only_a_new_repository_chooses_its_format() {
 
 #[tokio::test]
 async fn a_start_that_is_killed_can_be_finished() {
-    let Some(project) = Project::new("truncate -s 500K .git/hooks/large; cp .git/config ~/before").await else { return };
+    let Some(project) = Project::new("truncate -s 500K .git/hooks/large; cp .git/config ~/before").await else {
+        return;
+    };
 
     // The limit ends `run` when it records the hook.
     let program = project.person.program.display();
@@ -399,4 +401,35 @@ async fn a_start_that_is_killed_can_be_finished() {
 
     assert_has(&report(project.ctl("finish sandbox").await), &["finished: 1"]);
     project.outside("test ! -L .git/config; cmp .git/config ~/before; test -f .git/hooks/large").await;
+}
+
+#[tokio::test]
+async fn an_incomplete_end_is_kept_until_it_is_finished_or_discarded() {
+    let Some(project) = Project::new("").await else { return };
+    let plant = r#"repository a/b/c; git -C a/b/c config core.fsmonitor "$PLANT"; git config gc.auto 1"#;
+    assert_has(&project.inside("", &format!("{plant}; {LARGE_FILES}")).await, &["cut short", "--discard"]);
+    assert_eq!(project.ctl("finish sandbox").await.code, 1);
+
+    project.outside("rm -r large; is gc.auto 1; git config --unset gc.auto; git config alias.mine status").await;
+    assert!(!project.inside("", "true").await.contains("warning"));
+    assert_has(&report(project.ctl("finish sandbox").await), &["core.fsmonitor", "finished: 1"]);
+    project.outside("git -C a/b/c status; git mine; fails git config gc.auto").await;
+
+    // The commands outside need the project as their working directory, so another writable path goes missing.
+    project.outside("repository ../other").await;
+    let finish = format!("{} finish sandbox", project.person.program.display());
+    let mut command = project.person.sandbox(&["--write", "../other"], "echo; read line");
+    for (ending, check) in [
+        (format!("mv ../moved ../other; {} run -- true", project.person.program.display()), "! -L ../other"),
+        (format!("{finish} --discard"), "-L ../moved"),
+    ] {
+        let mut child = command.env("TMPDIR", &project.person.root).spawn().unwrap();
+        soon("the start", child.stdout.as_mut().unwrap().read_u8()).await.unwrap();
+        kill(child).await;
+
+        project.outside(&format!("mv ../other ../moved; fails {finish}; fails {finish}")).await;
+        assert!(!project.inside("", "true").await.contains("warning"));
+        project.outside(&format!("{ending}; test {check}/.git/config")).await;
+        assert_has(&report(project.ctl("finish sandbox").await), &["finished: 0"]);
+    }
 }

@@ -25,6 +25,8 @@ pub struct ConfigCopy {
     place: OsString,
     /// The settings at the start.
     pub base: Vec<u8>,
+    /// Whether an end has dealt with it, so that the repository's settings are only the person's again.
+    pub is_settled: bool,
 }
 
 impl ConfigCopy {
@@ -34,7 +36,7 @@ impl ConfigCopy {
             return Err(io::Error::other("it is no regular file"));
         };
         fs::write(place.join("config"), &bytes)?;
-        Ok(Self { repository: repository.into(), place: place.into(), base: bytes })
+        Ok(Self { repository: repository.into(), place: place.into(), base: bytes, is_settled: false })
     }
 
     /// Makes the link, unless another run has.
