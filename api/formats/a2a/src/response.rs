@@ -1,5 +1,7 @@
 //! Seals the IDs in an agent's responses and events, in one pass. Parts, artifacts and metadata are skipped unread.
 
+use std::collections::BTreeSet;
+
 use octelium_json::{
     Json, check,
     edit::{self, Change},
@@ -23,13 +25,15 @@ const STATES: [(&str, &str); 8] = [
     ("TASK_STATE_AUTH_REQUIRED", "auth-required"),
 ];
 
-/// What a record says of a response or stream. The tasks of a list don't count.
+/// What records and marks need of a response or stream. The tasks of a list count only in `listed`.
 #[derive(Debug, Clone, Default)]
 pub struct Summary {
     /// The first task, as the caller knows it.
     pub task: String,
     /// The first context, as the caller knows it.
     pub context: String,
+    /// The tasks of a list, as the caller knows them.
+    pub listed: BTreeSet<String>,
     /// The last state, by its name in 1.0.
     pub state: &'static str,
     /// The code of the agent's error.
@@ -119,7 +123,7 @@ impl<I: Ids> Sealer<'_, I> {
                 skip(value)
             }
             (Result | Task, b"id") | (Result | Message | Update, b"taskId" | b"task_id") => {
-                self.id(value, IdKind::Task, !self.is_list)
+                self.id(value, IdKind::Task, true)
             }
             (Result | Task | Message | Update, b"contextId" | b"context_id") => self.id(value, IdKind::Context, true),
             (Result | Message, b"referenceTaskIds" | b"reference_task_ids") => {
@@ -154,8 +158,11 @@ impl<I: Ids> Sealer<'_, I> {
         }
 
         let shown = self.ids.seal(kind, &id.text()?);
-        let recorded = if kind == IdKind::Task { &mut self.summary.task } else { &mut self.summary.context };
-        if is_recorded && recorded.is_empty() {
+        let Summary { task, context, listed, .. } = &mut *self.summary;
+        let recorded = if kind == IdKind::Task { task } else { context };
+        if is_recorded && self.is_list && kind == IdKind::Task {
+            listed.insert(shown.to_owned());
+        } else if is_recorded && recorded.is_empty() {
             recorded.push_str(shown);
         }
 

@@ -73,10 +73,11 @@ impl OwnedIds {
         Some(format!("{} {raw}", self.binding(kind)))
     }
 
-    /// The same for the task and context of a response.
+    /// The same for the tasks and the context of a response.
     pub fn names_in_table(&self, summary: &Summary) -> Vec<String> {
         let all = [(IdKind::Task, &summary.task), (IdKind::Context, &summary.context)];
-        let known = all.into_iter().filter(|(_, shown)| !shown.is_empty());
+        let listed = summary.listed.iter().map(|task| (IdKind::Task, task));
+        let known = all.into_iter().chain(listed).filter(|(_, shown)| !shown.is_empty());
         known.filter_map(|(kind, shown)| self.name_in_table(kind, shown)).collect()
     }
 

@@ -102,3 +102,19 @@ async fn a_response_or_event_carries_the_marks_of_its_tasks_context() {
     }
     assert!(site.is_marked(&reader).await);
 }
+
+#[tokio::test]
+async fn a_list_carries_the_marks_of_its_tasks() {
+    let site = Site::start().await;
+    let setup = &site.setup;
+    let writer = site.new_caller().await;
+    let task = setup.send(&writer, json!({})).await;
+    let context = json!({ "contextId": task["contextId"] });
+    assert!(!site.marks("ListTasks", context.clone()).await);
+
+    // The agent responds to this method with an error, which names no context, so only the task is marked.
+    site.mark(&writer).await;
+    setup.call(&writer, "message/stream", message("hello", json!({ "taskId": task["id"] }))).await;
+    assert!(!site.marks("SendMessage", message("hello", context.clone())).await);
+    assert!(site.marks("ListTasks", context).await);
+}
