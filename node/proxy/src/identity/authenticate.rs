@@ -302,7 +302,10 @@ pub fn identify(
     }
     view_age.check()?;
     let request = &exchange.request;
-    if let Some(providers) = certificate::providers(request)
+    // At an anonymous route, the token is the caller. With the connection's Session, a task would lose its duties.
+    let heeds_connection = !request.is_at_anonymous_route();
+    if heeds_connection
+        && let Some(providers) = certificate::providers(request)
         && let Some(session) = of_certificate(request, providers, routes, sessions, verifier, now_unix)?
     {
         // A browser sends it unasked, as it does a cookie.
@@ -311,7 +314,7 @@ pub fn identify(
     }
     let mut is_cookie = false;
     let mut is_in_authorization = false;
-    let found = match &request.peer.tunnel {
+    let found = match request.peer.tunnel.as_ref().filter(|_| heeds_connection) {
         Some(tunnel) => of_tunnel(tunnel.connection, sessions, now_unix).map_err(str::to_owned),
         None => shown(&request.headers, Sources::of(request, routes)).and_then(|shown| match shown {
             Shown::Token(text) => match bearer_providers(request).filter(|_| verifier.is_jwt(&text, routes)) {
@@ -416,7 +419,8 @@ pub(crate) fn unknown_token(request: &Request, routes: &Routes, verifier: &Token
     let Shown::Token(text) = shown(&request.headers, Sources::of(request, routes)).ok()? else { return None };
     let key = share::key(&*text);
     let is_awaited = verifier.inner.borrow().awaited.get(&key).is_some();
-    (!is_awaited && request.peer.tunnel.is_none()).then_some(key)
+    let is_the_caller = request.peer.tunnel.is_none() || request.is_at_anonymous_route();
+    (!is_awaited && is_the_caller).then_some(key)
 }
 
 /// The Session of a JWT has no other token.

@@ -27,6 +27,7 @@ use crate::{
         api::by_name,
         cluster::Cluster,
         http::{Connection, get, post},
+        llm::person,
         manifest::{merge, only, resource, rule, service},
         until,
         upstream::{Upstream, answer},
@@ -83,6 +84,25 @@ async fn a_published_service_is_called_as_the_tunnels_user_whatever_the_request_
     }
     assert_eq!(connection.call(&get(&host, "/").token("forged")).await.status, 200);
     assert_eq!(upstream.seen().len(), 2);
+}
+
+#[tokio::test]
+async fn a_token_keeps_its_duties_at_an_anonymous_route_inside_a_tunnel() {
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::ok().await;
+    let Some(machine) = Machine::of(&cluster, "alice").await else { return };
+    let routes = json!([{ "path": "/hook", "isAnonymous": true }]);
+    let more = json!({ "routes": routes, "require": [{ "marked": ["private"], "approval": {} }] });
+    let hr = service("hr", &upstream.url(), json!({ "require": [{ "mark": "private" }] }));
+    cluster.api.apply(&[hr, service("shop", &upstream.url(), more)]).await;
+    let task = cluster.api.task(&person(&cluster.api, "ann", &[]).await, json!({})).await;
+    assert_eq!(cluster.call(&get("hr", "/").token(&task.token)).await.status, 200);
+
+    let local = free();
+    let _client = machine.connect(&["--publish", &format!("shop:{local}")]).await;
+    let mut connection = Connection::plain(local).await;
+    assert_eq!(connection.call(&get("localhost:1", "/hook")).await.status, 200);
+    assert_eq!(connection.call(&get("localhost:1", "/hook").token(&task.token)).await.code(), "APPROVAL_REQUIRED");
 }
 
 #[tokio::test]
