@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use octelium_api::core::session::status::MarkSource;
+use octelium_http::{Code, Rejection};
 use octelium_mcp::Method;
 use octelium_policy::{Context, LlmField, McpField, Policy, Unknown, Value};
 
 use crate::{
     plans::policies_of,
-    router::{Route, models::amend::Source},
+    router::{EffectiveConfig, Route, models::amend::Source},
     sessions::SessionEntry,
 };
 
@@ -27,6 +28,25 @@ impl SessionEntry {
             Some(outermost) => Some(&outermost.id),
             None => self.bearer.is_none().then_some(self.reference.uid.as_str()),
         }
+    }
+}
+
+impl EffectiveConfig {
+    /// The first of a caller's marks that it is closed to.
+    pub fn closing_mark(&self, marks: &[MarkSource]) -> Option<&str> {
+        self.not_after.iter().map(String::as_str).find(|name| marks.iter().any(|source| source.mark == *name))
+    }
+
+    /// # Errors
+    /// If it is closed to one of a caller's marks.
+    pub fn check_marks(&self, marks: &[MarkSource]) -> Result<(), Rejection> {
+        self.closing_mark(marks).map_or(Ok(()), |mark| {
+            let cause = format!(
+                "`{}` is closed to callers who are marked `{mark}`, and you are. Use what another provider serves, or start a new task.",
+                self.name
+            );
+            Err(Rejection::new(Code::ProviderClosed, cause))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub mod a2a;
 pub mod affinity;
+pub mod aliases;
 pub mod anonymous;
 pub mod authentication;
 pub mod balancing;
@@ -19,6 +20,8 @@ pub mod guards;
 pub mod header_rules;
 pub mod health_check;
 pub mod hosts;
+pub mod inventory;
+pub mod listed_tools;
 pub mod listeners;
 pub mod matching;
 pub mod mcp;

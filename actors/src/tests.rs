@@ -135,6 +135,8 @@ pub(crate) fn route() -> Route {
     Route {
         anonymous: None,
         open_paths: None,
+        closing_marks: Box::default(),
+        aliases: Default::default(),
         egress: Box::default(),
         port: 80,
         served_upstreams: Box::default(),

@@ -180,6 +180,15 @@ pub mod namespace {
                 /// The operations of its OpenAPI document that they may call. A name may end with `*`. At most 32. Default: all. Since level 14.
                 #[prost(string, repeated, tag = "4")]
                 pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The hosts of its `egress` that they may reach. At most 32. Default: all. Since level 27.
+                #[prost(string, repeated, tag = "5")]
+                pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The paths under which they may call it, like `/reports`. At most 32. Default: all. Since level 27.
+                #[prost(string, repeated, tag = "6")]
+                pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+                /// The HTTP methods that they may send. At most 32. Default: all. Since level 27.
+                #[prost(string, repeated, tag = "7")]
+                pub methods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
             }
             impl ::prost::Name for SharedService {
                 const NAME: &'static str = "SharedService";
@@ -1126,6 +1135,10 @@ pub mod service {
             /// How the upstream's certificate is checked. Only for upstreams with TLS.
             #[prost(message, optional, tag = "10")]
             pub tls: ::core::option::Option<config::Tls>,
+            /// Its upstream gets nothing from a caller who has one of these marks. Only at a Service with models, and for a guard's
+            /// service. At most 32. Since level 27.
+            #[prost(string, repeated, tag = "10001")]
+            pub not_after: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
             #[prost(oneof = "config::Type", tags = "4, 5, 6, 7, 8, 11, 12, 13, 14")]
             pub r#type: ::core::option::Option<config::Type>,
         }
@@ -6747,6 +6760,11 @@ pub mod service {
                     /// It gets each caller's own credential, such as a subscription's, in place of `fromSecret`. Default: false. Since level 23.
                     #[prost(bool, tag = "12")]
                     pub from_caller: bool,
+                    /// It gets nothing from a caller who has one of these marks. At most 32. Since level 27.
+                    #[prost(string, repeated, tag = "13")]
+                    pub not_after: ::prost::alloc::vec::Vec<
+                        ::prost::alloc::string::String,
+                    >,
                 }
                 /// Nested message and enum types in `Provider`.
                 pub mod provider {
@@ -13648,6 +13666,27 @@ pub struct Requirement {
     /// `readOnly`. Default: false. Since level 25.
     #[prost(bool, tag = "6")]
     pub writes: bool,
+    /// A plain name, by which commands change or delete it. Since level 27.
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+    /// Only for these models, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "8")]
+    pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only for these MCP tools, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "9")]
+    pub tools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only for these operations, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "10")]
+    pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only for these hosts of `egress`, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "11")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only under these paths, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "12")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only for these HTTP methods, as in a Selector. Since level 27.
+    #[prost(string, repeated, tag = "13")]
+    pub methods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for Requirement {
     const NAME: &'static str = "Requirement";
@@ -13657,6 +13696,40 @@ impl ::prost::Name for Requirement {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.api.main.core.v1.Requirement".into()
+    }
+}
+/// Chooses requests by what they ask for. A request must be for one of the models, tools or operations, if there are any, and must
+/// fit each other list that isn't empty. Where it restricts, it holds under every name of the same thing. Where it admits, it holds
+/// only under the listed ones. Each list has at most 100 names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Selector {
+    /// Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end with `*`.
+    #[prost(string, repeated, tag = "1")]
+    pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Names of MCP tools as clients see them, such as `mail_send`. A name may end with `*`.
+    #[prost(string, repeated, tag = "2")]
+    pub tools: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Operations of the Service's OpenAPI document. A name may end with `*`.
+    #[prost(string, repeated, tag = "3")]
+    pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Hosts of the Service's `egress`.
+    #[prost(string, repeated, tag = "4")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Prefixes of whole segments, like `/admin`.
+    #[prost(string, repeated, tag = "5")]
+    pub paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// HTTP methods, like `DELETE`.
+    #[prost(string, repeated, tag = "6")]
+    pub methods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+impl ::prost::Name for Selector {
+    const NAME: &'static str = "Selector";
+    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.api.main.core.v1.Selector".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.api.main.core.v1.Selector".into()
     }
 }
 /// Rules that allow and deny requests, to be named where they hold.
@@ -17601,7 +17674,7 @@ impl ::prost::Name for ListRegionOptions {
 /// false, and so `not` of it true.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Condition {
-    #[prost(oneof = "condition::Type", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "condition::Type", tags = "1, 2, 3, 4, 5, 6, 7, 10001")]
     pub r#type: ::core::option::Option<condition::Type>,
 }
 /// Nested message and enum types in `Condition`.
@@ -17705,6 +17778,9 @@ pub mod condition {
         /// A Rego module.
         #[prost(message, tag = "7")]
         Opa(Opa),
+        /// True for the requests that it chooses. Only in policies and plugins. Since level 27.
+        #[prost(message, tag = "10001")]
+        Select(::prost::alloc::boxed::Box<super::Selector>),
     }
 }
 impl ::prost::Name for Condition {
@@ -22636,6 +22712,8 @@ pub mod event {
         DataLost = 16,
         /// A limit of the cluster or of a node is 80 % used. Since level 22.
         CapacityLow = 17,
+        /// A selector names a model, tool, operation or host that is gone, so it no longer binds that. Since level 27.
+        SelectorUnmatched = 18,
     }
     impl Type {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -22662,6 +22740,7 @@ pub mod event {
                 Self::DependencyFailing => "DEPENDENCY_FAILING",
                 Self::DataLost => "DATA_LOST",
                 Self::CapacityLow => "CAPACITY_LOW",
+                Self::SelectorUnmatched => "SELECTOR_UNMATCHED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -22685,6 +22764,7 @@ pub mod event {
                 "DEPENDENCY_FAILING" => Some(Self::DependencyFailing),
                 "DATA_LOST" => Some(Self::DataLost),
                 "CAPACITY_LOW" => Some(Self::CapacityLow),
+                "SELECTOR_UNMATCHED" => Some(Self::SelectorUnmatched),
                 _ => None,
             }
         }

@@ -5733,7 +5733,7 @@ impl ::prost::Name for CheckNotifierResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckDependenciesRequest {
-    /// The `next` of the last response; empty in the first call.
+    /// The `next` of the last response; empty in the first call. With `~rules`, nothing is probed, and only rules are checked.
     #[prost(string, tag = "1")]
     pub cursor: ::prost::alloc::string::String,
 }
@@ -5769,10 +5769,12 @@ impl ::prost::Name for CheckDependenciesResponse {
 /// The result of one probe.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DependencyCheck {
-    /// `sealing-key`, `archive`, `identity-provider`, `guard`, `mcp-server` or `user-token`. `node` is a node's self-check.
+    /// `sealing-key`, `archive`, `identity-provider`, `guard`, `mcp-server` or `user-token`. `node` is a node's self-check, and `rule`
+    /// is a stored rule or selector that doesn't bind what it seems to.
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
-    /// The ID of a node, the name of an IdentityProvider, or that of a Service followed by `/` and a part of it.
+    /// The ID of a node, the name of an IdentityProvider, or that of a Service followed by `/` and a part of it. For a `rule`, the kind
+    /// and the name of its resource, with a `/` between them.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     /// Absent if the probe has passed.

@@ -61,8 +61,10 @@ impl Level {
     pub const AGENTS: Self = Self(25);
     /// Nodes' checks of themselves, and the digests of files of records.
     pub const SELF_CHECKS: Self = Self(26);
+    /// Selectors, and providers that are closed to marked callers.
+    pub const SELECTORS: Self = Self(27);
     /// This program's level.
-    pub const CURRENT: Self = Self::SELF_CHECKS;
+    pub const CURRENT: Self = Self::SELECTORS;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

@@ -3,6 +3,7 @@
 //! First the short fields are [written out](written_out). Then modes LLM and MCP become `http.llm` and `http.mcp`, and providers
 //! become named configurations.
 
+pub mod closed;
 pub(crate) mod credential;
 mod defaults;
 pub mod egress;
@@ -132,7 +133,12 @@ fn with_upstreams(written: &Spec) -> Spec {
 
 /// The long form of a Service. Modes LLM and MCP stay its mode.
 pub fn expanded(written: &Spec) -> Cow<'_, Spec> {
-    let spec = written_out(written);
+    let mut long = with_blocks_expanded(written_out(written));
+    closed::spread(&mut long);
+    long
+}
+
+fn with_blocks_expanded(spec: Cow<'_, Spec>) -> Cow<'_, Spec> {
     if !matches!(spec.mode(), Mode::Llm | Mode::Mcp) && llm::providers::of(&spec).is_empty() {
         return spec;
     }

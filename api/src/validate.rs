@@ -41,6 +41,7 @@ mod rewrite;
 mod route;
 mod scope;
 mod secret;
+mod selector;
 mod service;
 mod short_form;
 mod subrequests;

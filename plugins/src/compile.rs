@@ -78,7 +78,9 @@ fn plugin(block: &Block, phase: Phase, place: Option<u16>, path: &str) -> Result
         allows_errors: block.on_error() == plugin::OnError::Allow,
         is_shadow: block.is_shadow,
     };
-    let condition = Condition::compile(&block.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
+    let chooses = matches!(block.r#type, Some(plugin::Type::Path(_) | plugin::Type::Cache(_)));
+    let compile = if chooses { Condition::compile_choice } else { Condition::compile };
+    let condition = compile(&block.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
     Ok(Plugin { name: block.name.as_str().into(), condition: condition.map_err(violations)?, step, settings })
 }
 

@@ -222,7 +222,8 @@ impl Access {
             }
             // Without `api`, so that such a rule decides a call of the control API once, as it always has.
             Self::Whole(CtxNode::Ctx) => {
-                Reads { now: false, shadows: false, api: false, mark_rules: false, git_fetch: false, ..Reads::ALL }
+                let of_terms = Reads { git_fetch: false, models: false, tools: false, ..Reads::ALL };
+                Reads { now: false, shadows: false, api: false, mark_rules: false, ..of_terms }
             }
             Self::Whole(CtxNode::Request) => Reads { operation: true, ..http },
             Self::Whole(_) => http,

@@ -17,7 +17,7 @@ use crate::{
     parse::{self, Source},
     rego,
     schema::Ty,
-    term::Term,
+    term::{Mode, Select, Targets, Term},
 };
 
 /// The most children of one condition.
@@ -83,6 +83,10 @@ pub(crate) struct Compiler {
     pub purpose: Option<Purpose>,
     /// Whether that rule is an ALLOW rule.
     pub allows: bool,
+    /// Whether the condition is that of a plugin which chooses what serves a request.
+    pub chooses: bool,
+    /// The models that selectors have listed for [`Targets::First`].
+    pub selected_models: Vec<String>,
     /// The type of `ctx` in the conditions of log-ins.
     pub root: Option<Ty>,
 }
@@ -147,6 +151,20 @@ impl Compiler {
                 let level = Level { negated: !level.negated, ..level };
                 self.children(&none.of, &format!("{path}.none"), level, ConditionNode::NoneOf)
             }
+            Some(Type::Select(_)) if self.root.is_some() => {
+                self.fail(&format!("{path}.select"), "a log-in has no request to select; write CEL in `match`")
+            }
+            Some(Type::Select(selector)) => {
+                let mode = match (self.purpose, level.negated) {
+                    (Some(Purpose::Restricts), false) | (Some(Purpose::Grants), true) => {
+                        Mode::Restricts(Targets::First)
+                    }
+                    // Nobody asks a plugin again for a fallback.
+                    (None, false) if !self.chooses => Mode::Restricts(Targets::All),
+                    _ => Mode::Admits,
+                };
+                self.term(Term::Select(Select { selector: (**selector).clone(), mode }))
+            }
             Some(Type::Opa(_)) if self.root.is_some() => {
                 self.fail(&format!("{path}.opa"), "the conditions of log-ins can't be Rego; write CEL in `match`")
             }
@@ -169,6 +187,9 @@ impl Compiler {
 
     pub(crate) fn term(&mut self, term: Term) -> ConditionNode {
         self.reads |= term.reads();
+        if let Term::Select(Select { selector, mode: Mode::Restricts(Targets::First) }) = &term {
+            self.selected_models.extend_from_slice(&selector.models);
+        }
         ConditionNode::Term(Arc::new(term))
     }
 

@@ -30,16 +30,31 @@ impl Condition {
         Self::compile_over(condition, path, None)
     }
 
+    /// The same for a plugin that chooses what serves a request. Its selectors hold only for the names as they are written.
+    ///
+    /// # Errors
+    /// As [`Self::compile`].
+    pub fn compile_choice(condition: &core::Condition, path: &str) -> Result<Self, Vec<Error>> {
+        Self::compile_with(condition, path, &|| Compiler { chooses: true, ..Compiler::default() })
+    }
+
     pub(crate) fn compile_over(condition: &core::Condition, path: &str, root: Option<Ty>) -> Result<Self, Vec<Error>> {
+        Self::compile_with(condition, path, &|| Compiler { root: root.clone(), ..Compiler::default() })
+    }
+
+    fn compile_with(
+        condition: &core::Condition,
+        path: &str,
+        new: &(dyn Fn() -> Compiler + Sync),
+    ) -> Result<Self, Vec<Error>> {
         match &condition.r#type {
             // Without an expression there is nothing to parse.
-            None | Some(Type::MatchAny(_)) => Self::compile_here(condition, path, None),
-            _ => parse::on_deep_stack(path, || Self::compile_here(condition, path, root.clone())),
+            None | Some(Type::MatchAny(_)) => Self::compile_here(condition, path, new()),
+            _ => parse::on_deep_stack(path, || Self::compile_here(condition, path, new())),
         }
     }
 
-    fn compile_here(condition: &core::Condition, path: &str, root: Option<Ty>) -> Result<Self, Vec<Error>> {
-        let mut compiler = Compiler { root, ..Compiler::default() };
+    fn compile_here(condition: &core::Condition, path: &str, mut compiler: Compiler) -> Result<Self, Vec<Error>> {
         let node = compiler.condition(condition, path);
         if compiler.errors.is_empty() { Ok(Self { node, reads: compiler.reads }) } else { Err(compiler.errors) }
     }

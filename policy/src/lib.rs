@@ -71,7 +71,7 @@ pub use plan::Plan;
 pub use policy::{Origin, Policy, RuleId, digest};
 pub use reads::Reads;
 pub use restriction::Restrictions;
-pub use term::ServiceView;
+pub use term::{Asked, ServiceView, Targets};
 pub use trace::{Step, Trace, trace, trace_approvals};
 pub use unknown::Unknown;
 pub use value::{Map, Type, Value};

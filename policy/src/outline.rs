@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use octelium_api::core::{self, condition::Type};
+use octelium_api::selector::Selects;
 
 use crate::{
     Budget, Context, EvalError, Reads, Step, Value,
@@ -85,8 +86,13 @@ impl<'p> Outline<'p> {
 
     fn condition(&mut self, source: &core::Condition, node: &'p ConditionNode, depth: u32) {
         let first = self.lines.len();
+        let selected;
         let (text, sources) = match &source.r#type {
             _ if self.is_full() => return,
+            Some(Type::Select(selector)) => {
+                selected = selector.words("`");
+                (selected.as_str(), &[][..])
+            }
             Some(Type::Match(words)) if matches!(node, ConditionNode::Term(term) if !matches!(**term, Term::When(_))) => {
                 (words.as_str(), &[][..])
             }
@@ -108,7 +114,12 @@ impl<'p> Outline<'p> {
             (ConditionNode::All(of) | ConditionNode::Any(of) | ConditionNode::NoneOf(of), _) => {
                 sources.iter().zip(of).for_each(|(source, node)| self.condition(source, node, depth + 1));
             }
-            (ConditionNode::Term(term), _) => self.lines[first].reads = term.reads(),
+            (ConditionNode::Term(term), _) => {
+                self.lines[first].reads = term.reads();
+                if let Term::Select(select) = &**term {
+                    select.inputs().for_each(|input| self.input(input, input.to_owned(), depth + 1));
+                }
+            }
             (ConditionNode::Rego(module), _) => {
                 self.lines[first].reads = module.reads();
                 for path in module.input_paths().iter().filter_map(|path| written(path)) {

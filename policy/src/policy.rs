@@ -104,6 +104,7 @@ pub struct Policy {
     team: Option<Arc<str>>,
     enforcement: Box<[EnforcementRule]>,
     reads: Reads,
+    selected_models: Box<[String]>,
     warnings: Box<[Error]>,
     anonymous_warnings: Box<[Error]>,
     unguarded: Box<[Error]>,
@@ -233,6 +234,7 @@ impl Policy {
             used_slots: if policy.is_disabled { 0 } else { used },
             team: None,
             enforcement,
+            selected_models: compiler.selected_models.into(),
             warnings: compiler.warnings.into(),
             unguarded: compiler.unguarded.into(),
             anonymous_warnings: compiler.anonymous_warnings.into(),
@@ -369,6 +371,11 @@ impl Policy {
     pub(crate) fn slot_range(&self, slot: usize) -> Range<usize> {
         let slot = slot % OWN_SLOTS;
         usize::from(self.starts[slot])..usize::from(self.starts[slot + 1])
+    }
+
+    /// The models for which its selectors deny or ask for an approval. It may decide differently about a fallback to one of them.
+    pub fn selected_models(&self) -> &[String] {
+        &self.selected_models
     }
 
     pub(crate) fn rule(&self, index: usize) -> &Rule {

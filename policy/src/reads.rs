@@ -36,6 +36,10 @@ reads! {
     body_map,
     /// The texts of a request to a model.
     texts,
+    /// A selector restricts models, so the result may depend on the target that serves a call.
+    models,
+    /// A selector lists tools, so their servers' lists are worth noting.
+    tools,
     /// The arguments of an MCP request.
     arguments,
     /// The annotations of an MCP tool.

@@ -1,9 +1,12 @@
-//! The terms of `allow`s and requirements that CEL can't express.
+//! The terms of `allow`s, requirements and selectors that CEL can't express.
 
 mod request;
+mod select;
 
 use std::sync::Arc;
 
+pub use self::select::{Asked, Targets};
+pub(crate) use self::select::{Mode, Select};
 use crate::{
     Budget, Context, Effect, EvalError, LlmField, Policy, Reads, Value,
     access::{Access, Input},
@@ -31,6 +34,9 @@ pub trait ServiceView {
 
     /// `ctx.request.llm.providerModels`.
     fn provider_models(&self, model: &str) -> Value;
+
+    /// Whether one of a selector's `names` is another name for what is asked for.
+    fn lists(&self, names: &[String], asked: Asked<'_>) -> bool;
 }
 
 #[derive(Debug)]
@@ -49,6 +55,8 @@ pub(crate) enum Term {
     OutsideApi,
     /// A requirement's `when`, which holds if it can't be evaluated.
     When(Arc<Expr>),
+    /// A selector chooses the request.
+    Select(Select),
 }
 
 impl Term {
@@ -61,6 +69,7 @@ impl Term {
             Self::Writes => Reads { headers: true, query: true, annotations: true, ..request },
             Self::WritesUnlessFetch => Reads { git_fetch: true, ..Self::Writes.reads() },
             Self::OutsideApi | Self::When(_) => Reads::default(),
+            Self::Select(select) => select.reads(),
         }
     }
 
@@ -79,6 +88,7 @@ impl Term {
             }
             Self::OutsideApi => request::is_to_api(input, budget).map(|is_to_api| !is_to_api),
             Self::When(expr) => request::applies(expr, true, input, budget),
+            Self::Select(select) => select.holds(input, budget),
         }
     }
 }

@@ -96,6 +96,14 @@ pub fn overlaps(service: &Service) -> Vec<models::Overlap> {
     all.flat_map(|models| allows.overlaps(models)).collect()
 }
 
+/// The configurations that serve a Service's requests, as far as they compile.
+pub(super) fn chosen_configs(service: &Service) -> Vec<Arc<EffectiveConfig>> {
+    let mut named = HashMap::new();
+    let (config, ..) =
+        configs(service, &long_form(service), &Upstreams::default(), &mut Vec::new(), &mut named, &mut Vec::new());
+    config.into_iter().chain(named.into_values()).collect()
+}
+
 fn allows(service: &Service, config: Option<&EffectiveConfig>, violations: &mut Vec<Violation>) -> models::Allows {
     let models = config.and_then(|config| config.models.as_ref());
     let Some((written, models)) = service.spec.as_ref().zip(models) else { return models::Allows::default() };
@@ -179,6 +187,8 @@ fn route_with(
     reads = routing.iter().flat_map(|routing| routing.configs()).fold(reads, |reads, config| reads | config.reads());
     let subrequests = Subrequests::compile(service, spec, upstreams).map(Box::new);
     reads |= subrequests.as_deref().map(Subrequests::reads).unwrap_or_default();
+    let closing_marks: Box<[_]> = long_form::closed::marks(spec).into_iter().map(str::to_owned).collect();
+    reads.mark_rules |= !closing_marks.is_empty();
     let llm = models::service(spec, state, upstreams)
         .map(|llm| Box::new(models::LlmService { allows: allows(service, config.as_deref(), &mut violations), ..llm }));
     let openapi = Api::compile(spec, state, upstreams).map_err(|violation| violations.push(violation));
@@ -210,6 +220,8 @@ fn route_with(
         access,
         anonymous: None,
         open_paths: None,
+        closing_marks,
+        aliases: Default::default(),
         policies: collected.policies,
         names_policies: collected.names_policies,
         needs_explicit_rules: name == octelium_api::name::API_SERVICE && login::has_explicit_administrators(state),
@@ -568,6 +580,7 @@ pub(super) fn effective(
             .and_then(|http| http.llm.as_ref()?.forward_headers.as_ref())
             .map(|list| Box::new(octelium_api::forward_headers::names(list).collect())),
         is_from_caller: http.and_then(|http| http.llm.as_ref()).is_some_and(|llm| llm.from_caller),
+        not_after: config.not_after.clone().into(),
         mirrors: subrequests::mirrors(config),
         awaits_container: container::of_upstream(config).is_some(),
         delivery: delivery::compile(config, mode, &endpoints, path, violations),

@@ -85,6 +85,10 @@ pub struct Servers {
 pub struct Server {
     /// A hash of its Service's uid and of its settings. What a node remembers of it is kept under this.
     pub id: u128,
+    /// Equal for entries that lead to one server with one credential.
+    pub account: u128,
+    /// The tools that this node has seen in its lists, while a selector asks.
+    pub listed_tools: super::listed_tools::ListedTools,
     /// The name of its configuration, or of its Service as that is written.
     pub name: Arc<str>,
     /// Set if its tools are the operations of this Service, as `NAME.NAMESPACE`. Then it has no upstream of its own.
@@ -244,16 +248,23 @@ impl<'a> Compiler<'a> {
         let names_root =
             !query.is_empty() || url.ends_with('/') && (written.is_some() || self.spec.mode() == Mode::Mcp);
         let is_lone_slash = path.is_empty() && query.is_empty() && names_root;
+        let api = written.map(|one| one.service.as_str()).filter(|api| !api.is_empty()).map(name::canonical_service);
+        let auth = super::compile::http_of(config).and_then(|http| http.auth.as_ref());
         Arc::new(Server {
+            account: hash(&[
+                api.as_deref().unwrap_or(url.trim_end_matches('/')).as_bytes(),
+                &auth.map(Message::encode_to_vec).unwrap_or_default(),
+                // A container or a Kubernetes Service has no URL.
+                if url.is_empty() && api.is_none() { config.name.as_bytes() } else { &[] },
+            ]),
+            listed_tools: Default::default(),
             id: hash(&[
                 uid.as_bytes(),
                 &config.encode_to_vec(),
                 &written.map(Message::encode_to_vec).unwrap_or_default(),
             ]),
             name: compiled.name.clone(),
-            service: written
-                .filter(|one| !one.service.is_empty())
-                .map(|one| name::canonical_service(&one.service).into()),
+            service: api.map(Into::into),
             prefix: written
                 .map(|one| {
                     one.prefix.clone().unwrap_or_else(|| format!("{}_", name::split_service(mcp::server_name(one)).0))

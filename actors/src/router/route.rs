@@ -1,7 +1,7 @@
 //! A Service as the request path needs it: every name resolved, every rule compiled, every header value made.
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicI64, AtomicU64},
 };
 
@@ -15,6 +15,7 @@ use octelium_policy::{Condition, Expression, PathIndex, Policy, Reads};
 
 use super::{
     a2a::A2aService,
+    aliases::Aliases,
     anonymous::{AnonymousRoutes, OpenPaths},
     authentication::Authentication,
     balancing::Balancing,
@@ -128,6 +129,10 @@ pub struct Route {
     pub reference: Reference,
     /// The reference of its Namespace.
     pub namespace: Arc<Reference>,
+    /// The marks to which some of its configurations are closed.
+    pub closing_marks: Box<[String]>,
+    /// The other names of its tools and paths.
+    pub(crate) aliases: OnceLock<Box<Aliases>>,
     /// Its port inside tunnels.
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.
@@ -286,6 +291,8 @@ pub struct EffectiveConfig {
     pub forward_headers: Option<Box<super::forward_headers::HeaderNames>>,
     /// Whether it gets the caller's own credential as a provider of models.
     pub is_from_caller: bool,
+    /// Its upstream gets nothing from a caller who has one of these marks.
+    pub not_after: Box<[String]>,
     /// Those that get copies of its requests.
     pub mirrors: Box<[Mirror]>,
     /// `default`, or the name of a named one.

@@ -71,6 +71,8 @@ fn parts(config: &Config, outer: &Config, own: Option<&Header>) -> Config {
     Config {
         name: config.name.clone(),
         upstream: config.upstream.clone(),
+        // Without an upstream of its own, `outer` stands for those that it names.
+        not_after: [&config.not_after[..], if outer.upstream.is_none() { &outer.not_after } else { &[] }].concat(),
         tls: config.tls.clone(),
         client_certificate: config.client_certificate.clone(),
         r#type: Some(Type::Http(http)),

@@ -9,6 +9,7 @@ use octelium_api::{
     team::{self, Team},
 };
 use octelium_consensus::{State, Stored};
+use octelium_policy::{Asked, Targets};
 
 use super::{Maker, SessionEntry, UserEntry, entry::CredentialState};
 use crate::router::Route;
@@ -195,6 +196,11 @@ impl Principal {
                 })
             })
         };
+        // Or a member whom another rule admits would escape the team's Budget under another name of a shared model.
+        let shares_alias = |team: &Team<'_>| {
+            let models = team.share(&route.reference.name).map_or(&[][..], |share| &share.models);
+            item.is_some_and(|item| !models.is_empty() && route.lists(models, Asked::Model(item, Targets::First)))
+        };
         let rank = |team: &Team<'_>| {
             let is_owner = route.team() == Some(team.name);
             let is_shared = is_shared(team);
@@ -205,7 +211,9 @@ impl Principal {
             // A team sets its own prices, so it can't make another one pay by listing it.
             let is_listed = (by_model.is_some() || by_service) && route.team().is_none();
             // A locked team still pays, or its members would escape its Budget where another rule lets them in.
-            (is_owner || is_shared || is_listed).then_some((
+            let is_named = is_owner || is_shared || is_listed;
+            (is_named || shares_alias(team)).then_some((
+                !is_named,
                 by_model.is_none(),
                 by_model,
                 !is_owner,

@@ -14,6 +14,7 @@ use octelium_api::{
         },
     },
     name::{self, API_NAMESPACE},
+    selector::{List, Selects},
     source::{Generated, SHARES, Source},
     team::Team,
 };
@@ -40,6 +41,8 @@ pub enum ShareRule {
     OtherTool,
     /// Denies an operation that the share doesn't list.
     OtherOperation,
+    /// Denies a host, path or method that the share doesn't list.
+    OtherRequest,
 }
 
 impl ShareRule {
@@ -49,7 +52,14 @@ impl ShareRule {
             return None;
         }
 
-        let all = [Self::Shared, Self::OtherService, Self::OtherModel, Self::OtherTool, Self::OtherOperation];
+        let all = [
+            Self::Shared,
+            Self::OtherService,
+            Self::OtherModel,
+            Self::OtherTool,
+            Self::OtherOperation,
+            Self::OtherRequest,
+        ];
         all.into_iter().find(|rule| rule.name() == rule_name)
     }
 
@@ -61,6 +71,7 @@ impl ShareRule {
             Self::OtherModel => "model-not-shared",
             Self::OtherTool => "tool-not-shared",
             Self::OtherOperation => "operation-not-shared",
+            Self::OtherRequest => "request-not-shared",
         }
     }
 
@@ -114,25 +125,18 @@ fn is_service(share: &SharedService) -> Condition {
 /// The rule that denies what a share doesn't list, and conditions of which one holds for each request within the share.
 /// `None` if it has the whole Service.
 fn listed(share: &SharedService) -> Option<(ShareRule, Vec<Condition>)> {
-    let is_among = |field: &str, patterns: &[String]| -> Vec<Condition> {
-        let is = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(start) => cel(format!("ctx.request.{field}.startsWith({})", json!(start))),
-            None => cel(format!("ctx.request.{field} == {}", json!(pattern))),
-        };
-        patterns.iter().map(is).collect()
-    };
-    if !share.models.is_empty() {
-        Some((ShareRule::OtherModel, is_among("llm.model", &share.models)))
-    } else if !share.tools.is_empty() {
-        let is_call = cel("ctx.request.mcp.method == 'tools/call'".to_owned());
-        // A message without a method is a response, or opens or ends a session.
-        let handshake: Vec<_> = Method::handshake_names().chain([""]).collect();
-        let is_handshake = cel(format!("ctx.request.mcp.method in {}", json!(handshake)));
-        Some((ShareRule::OtherTool, vec![all(vec![is_call, any(is_among("mcp.name", &share.tools))]), is_handshake]))
-    } else {
-        (!share.operations.is_empty())
-            .then(|| (ShareRule::OtherOperation, is_among("openapi.operation", &share.operations)))
-    }
+    let (first, _) = share.lists().next()?;
+    let selected = of_type(condition::Type::Select(Box::new(share.selector())));
+    Some(match first {
+        List::Models => (ShareRule::OtherModel, vec![selected]),
+        List::Tools => {
+            // A message without a method is a response, or opens or ends a session.
+            let handshake: Vec<_> = Method::handshake_names().chain([""]).collect();
+            (ShareRule::OtherTool, vec![selected, cel(format!("ctx.request.mcp.method in {}", json!(handshake)))])
+        }
+        List::Operations => (ShareRule::OtherOperation, vec![selected]),
+        List::Hosts | List::Paths | List::Methods => (ShareRule::OtherRequest, vec![selected]),
+    })
 }
 
 /// What `isAnonymous` means in a team: anybody is let in, unless a DENY rule says otherwise.

@@ -84,6 +84,7 @@ pub(crate) fn expand(config: &mut Config) -> Vec<Config> {
             Some(provider.forward_headers.or_else(|| block.forward_headers.clone()).unwrap_or_default());
         configs.push(Config {
             name,
+            not_after: provider.not_after,
             upstream: Some(Upstream { r#type: Some(upstream::Type::Url(url)), ..Upstream::default() }),
             r#type: Some(Type::Http(Http {
                 auth: provider.auth.or_else(|| secret.map(|secret| credential(known, secret))),

@@ -9,27 +9,27 @@ use super::{
 use crate::{config, core::service::Spec};
 
 /// The requests under `path` go to `base` at one of the `origins`. Neither path ends with a slash.
-struct Mount<'s> {
+struct Mount {
     field: String,
-    path: &'s str,
+    path: String,
     origins: std::collections::HashSet<Url>,
     base: String,
 }
 
-impl<'s> Mount<'s> {
-    fn new(field: String, path: &'s str, written: &[String]) -> Option<Self> {
+impl Mount {
+    fn new(field: String, path: &str, written: &[String]) -> Option<Self> {
         let first = upstream::url(written.first()?);
         let (_, base) = upstream::split(&first);
         let base = prefix(if base.is_empty() { path } else { base }).to_owned();
         let origins = written.iter().filter_map(|text| upstream::split(&upstream::url(text)).0.parse().ok());
-        Some(Self { field, path: prefix(path), origins: origins.collect(), base })
+        Some(Self { field, path: prefix(path).to_owned(), origins: origins.collect(), base })
     }
 
     /// The callers' path that leads to this path of its upstream, or to a part of it.
     fn alias_of(&self, location: &str) -> Option<Alias<'_>> {
         let is_whole = is_under_in_any_case(location, &self.base);
         let rest = if is_whole { &location[self.base.len()..] } else { "" };
-        let alias = Alias { field: &self.field, path: [self.path, rest].concat(), is_whole };
+        let alias = Alias { field: &self.field, path: [&self.path, rest].concat(), is_whole };
         (is_whole || is_under(&self.base, location)).then_some(alias)
     }
 }
@@ -45,11 +45,11 @@ pub struct Alias<'m> {
 }
 
 /// Those of a Service and its routes.
-pub struct Mounts<'s>(Vec<Mount<'s>>);
+pub struct Mounts(Vec<Mount>);
 
-impl<'s> Mounts<'s> {
+impl Mounts {
     /// For a Service as it is written.
-    pub fn of(spec: &'s Spec) -> Self {
+    pub fn of(spec: &Spec) -> Self {
         let long: Vec<_> = spec.config.iter().flat_map(|it| config::upstream_urls(it, "spec.config")).collect();
         let urls: Vec<_> = long.iter().map(|it| it.url.to_owned()).collect();
         let own = Mount::new("spec.upstream".to_owned(), "", upstream::of(spec))
@@ -61,8 +61,15 @@ impl<'s> Mounts<'s> {
         Self(own.into_iter().chain(of_routes).collect())
     }
 
-    fn serving(&self, path: &str) -> Option<&Mount<'s>> {
-        self.0.iter().filter(|it| is_under(path, it.path)).max_by_key(|it| it.path.len())
+    /// Whether two of them lead to one server, so that a path may have aliases.
+    pub fn may_overlap(&self) -> bool {
+        let overlaps =
+            |(index, own): (usize, &Mount)| self.0[..index].iter().any(|it| !it.origins.is_disjoint(&own.origins));
+        self.0.iter().enumerate().any(overlaps)
+    }
+
+    fn serving(&self, path: &str) -> Option<&Mount> {
+        self.0.iter().filter(|it| is_under(path, &it.path)).max_by_key(|it| it.path.len())
     }
 
     /// The ways through other mounts to what `path` serves.

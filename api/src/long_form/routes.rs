@@ -39,7 +39,10 @@ pub fn is_under(inner: &str, outer: &str) -> bool {
 
 /// The same for an upstream that ignores the case of letters.
 pub fn is_under_in_any_case(inner: &str, outer: &str) -> bool {
-    is_under(&inner.to_ascii_lowercase(), &outer.to_ascii_lowercase())
+    let outer = prefix(outer);
+    inner
+        .split_at_checked(outer.len())
+        .is_some_and(|(start, rest)| start.eq_ignore_ascii_case(outer) && is_under(rest, ""))
 }
 
 /// The routes that need no log-in.

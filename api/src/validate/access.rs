@@ -13,6 +13,7 @@ use crate::{
         },
     },
     name,
+    selector::Selects,
 };
 
 pub(super) const LIST_MAX: usize = 100;
@@ -61,6 +62,12 @@ pub(super) fn policy(path: &str, spec: &Spec, report: &mut Report) {
                 report.plain_name(&format!("{path}.name"), &rule.name);
             }
             condition(&format!("{path}.condition"), rule.condition.as_ref(), report);
+            let has_duty = rule.approval.is_some() || !rule.mark.is_empty();
+            if has_duty && rule.condition.as_ref().is_some_and(crate::conditions::has_selector) {
+                let message =
+                    "in a rule that admits, `select` misses other names; write the mark or approval in `require`";
+                report.add(&format!("{path}.condition"), message);
+            }
             if rule.effect == rule::Effect::Unknown as i32 {
                 report.add(&format!("{path}.effect"), "missing: ALLOW or DENY");
             }
@@ -114,12 +121,26 @@ pub(super) fn condition(path: &str, condition: Option<&Condition>, report: &mut 
     }
 }
 
+/// For a condition that chooses where a request goes. A selector would also send other names and spellings there.
+pub(super) fn choice(path: &str, written: Option<&Condition>, report: &mut Report) {
+    match written.is_some_and(crate::conditions::has_selector) {
+        true => report.add(path, "`select` is only for policies and plugins; write CEL in `match`"),
+        false => condition(path, written, report),
+    }
+}
+
 fn nested(path: &str, condition: &Condition, depth: usize, report: &mut Report) {
     let (member, children) = match &condition.r#type {
-        None => return report.add(path, "needs one of match, not, matchAny, all, any, none"),
+        None => return report.add(path, "needs one of select, match, not, matchAny, all, any, none"),
         Some(Type::MatchAny(_)) => return,
         Some(Type::Match(text)) => return expression(&format!("{path}.match"), text, EXPRESSION_BYTES_MAX, report),
         Some(Type::Not(text)) => return expression(&format!("{path}.not"), text, EXPRESSION_BYTES_MAX, report),
+        Some(Type::Select(selector)) if selector.selects_all() => {
+            return report.add(&format!("{path}.select"), "needs models, tools, operations, hosts, paths or methods");
+        }
+        Some(Type::Select(selector)) => {
+            return super::selector::check(&format!("{path}.select"), &**selector, crate::selector::NAMES_MAX, report);
+        }
         Some(Type::Opa(opa)) => {
             let path = format!("{path}.opa.inline");
             return match &opa.r#type {

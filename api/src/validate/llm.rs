@@ -314,7 +314,7 @@ fn model_route(path: &str, model: &ModelRoute, spec: &Spec, report: &mut Report)
             report.add(&format!("{path}.weight"), "has no effect: standbys are tried in their written order");
         }
         if target.condition.is_some() {
-            access::condition(&format!("{path}.condition"), target.condition.as_ref(), report);
+            access::choice(&format!("{path}.condition"), target.condition.as_ref(), report);
         }
     }
 }

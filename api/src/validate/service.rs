@@ -122,7 +122,7 @@ fn check_dynamic(dynamic: &DynamicConfig, mode: Mode, spec: &Spec, report: &mut 
     if report.count("spec.dynamicConfig.rules", dynamic.rules.len(), CONFIGS_MAX) {
         for (index, rule) in dynamic.rules.iter().enumerate() {
             let path = format!("spec.dynamicConfig.rules[{index}]");
-            access::condition(&format!("{path}.condition"), rule.condition.as_ref(), report);
+            access::choice(&format!("{path}.condition"), rule.condition.as_ref(), report);
             match &rule.r#type {
                 Some(rule::Type::ConfigName(name)) if config::find(spec, name).is_none() || name.is_empty() => {
                     report.add(&format!("{path}.configName"), format!("there is no configuration `{}`", shown(name)));
@@ -186,6 +186,7 @@ fn shown(name: &str) -> &str {
 }
 
 fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &mut Report) {
+    super::require::not_after(path, config, spec, report);
     if let Some(upstream) = &config.upstream {
         // A plain request would ignore the URL's path.
         let is_target = || {

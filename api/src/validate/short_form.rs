@@ -185,7 +185,7 @@ fn route(spec: &Spec, index: usize, report: &mut Report) {
 }
 
 /// A pattern that was taken literally would match nothing, and so its `allow` would protect nothing.
-fn check_path(path: &str) -> Result<(), String> {
+pub(super) fn check_path(path: &str) -> Result<(), String> {
     if path.is_empty() {
         return Err("missing: a prefix like `/api`".to_owned());
     }
@@ -197,7 +197,7 @@ fn check_path(path: &str) -> Result<(), String> {
     }
     url::canonical_path(path)?;
     if path.contains(",/") {
-        return Err("is one prefix; write a route for each".to_owned());
+        return Err("is one prefix; give each its own entry".to_owned());
     }
     if path.contains(['%', ';']) || path.split('/').any(|segment| segment.ends_with('.')) {
         return Err("can't have `%`, `;` or a dot at the end of a segment, which servers read differently".to_owned());

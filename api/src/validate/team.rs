@@ -8,7 +8,9 @@ use super::{Report, budget::patterns, hostnames};
 use crate::{
     Kind,
     core::namespace::spec::{self, team::LentSecret},
-    name, team,
+    name,
+    selector::Selects,
+    team,
 };
 
 const ENTRIES_MAX: usize = 100;
@@ -65,20 +67,10 @@ pub(super) fn check(namespace: &str, spec: &spec::Team, report: &mut Report) {
         if let Some(violation) = violation {
             report.add(&format!("{path}.name"), violation);
         }
-        let lists = [
-            ("models", &shared.models, "a model"),
-            ("tools", &shared.tools, "a tool"),
-            ("operations", &shared.operations, "an operation"),
-        ];
-        if lists.iter().filter(|(_, list, _)| !list.is_empty()).count() > 1 {
+        if shared.lists().filter(|(list, _)| list.is_callee()).count() > 1 {
             report.add(path, "a Service has either `models`, `tools` or `operations`: keep one of these lists");
         }
-        for (field, list, what) in lists {
-            let path = format!("{path}.{field}");
-            if report.count(&path, list.len(), SHARED_MAX) {
-                patterns(&path, list, what, report);
-            }
-        }
+        super::selector::check(path, shared, SHARED_MAX, report);
     });
     each("audiences", &spec.audiences, ENTRIES_MAX, report, super::upstream_auth::exchange::permission);
     if report.count("spec.team.images", spec.images.len(), ENTRIES_MAX) {

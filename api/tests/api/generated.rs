@@ -73,6 +73,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         messages.boxed(format!(".octelium.api.main.core.v1.Service.Spec.Config.{block}"));
     }
     messages
+        .boxed(".octelium.api.main.core.v1.Condition.type.select")
         .service_generator(Box::new(services::Servers))
         .btree_map(["."])
         .out_dir(out)

@@ -202,7 +202,7 @@ impl<'a> Person<'a> {
                 Some(Test::All(all)) => conditions.extend(&all.of),
                 Some(Test::Any(any)) => conditions.extend(&any.of),
                 Some(Test::None(none)) => conditions.extend(&none.of),
-                Some(Test::MatchAny(_) | Test::Opa(_)) | None => {}
+                Some(Test::MatchAny(_) | Test::Opa(_) | Test::Select(_)) | None => {}
             }
         }
         names

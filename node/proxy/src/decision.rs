@@ -4,6 +4,7 @@ pub(crate) mod anonymous;
 pub(crate) mod approval;
 pub mod authorize;
 pub(crate) mod candidates;
+pub(crate) mod closed;
 pub mod configure;
 pub mod context;
 pub(crate) mod destination;

@@ -156,6 +156,8 @@ pub struct Request {
     pub(crate) portal_caller: Option<Box<Caller>>,
     /// The approval that it needs. Nothing is sent before that is consumed.
     pub(crate) approvals: Option<Rc<Requirement>>,
+    /// Whether its caller's marks are the newest, at a Service that needs to know.
+    pub(crate) marks_known: crate::decision::closed::MarksKnown,
     /// The Service that is asked.
     pub route: Option<Arc<Route>>,
     /// The log index of the routes that it reads. No Session is newer than those of a request that has yet to be admitted.

@@ -370,6 +370,10 @@ fn selected(exchange: &Exchange, route: &Route, guards: &[Arc<Guard>]) -> Result
         if !guard.condition.holds_for_some_reading(&for_conditions, &mut budget).unwrap_or(true) {
             continue;
         }
+        // Before a provider is paid for an answer that couldn't be judged.
+        if let Some(external) = guard.external.as_ref().filter(|external| !external.allows_errors) {
+            crate::decision::closed::check(exchange, &external.config)?;
+        }
         let replacements = guard.replacements.iter().map(|replacement| match replacement {
             Replacement::Fixed(text) => Ok(text.clone()),
             Replacement::Eval(expression) => match expression.evaluate(&context, None, &mut budget) {

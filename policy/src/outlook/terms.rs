@@ -59,6 +59,9 @@ impl<'a> KnownTerms<'a> {
         match node {
             ConditionNode::Match(expr) | ConditionNode::Not(expr) => self.add(expr),
             ConditionNode::Term(term) if let Term::When(expr) = &**term => self.add(expr),
+            ConditionNode::Term(term) if let Term::Select(select) = &**term => {
+                (select, select.holds(self.input, &mut self.budget).ok()).hash(&mut self.hasher);
+            }
             ConditionNode::All(of) | ConditionNode::Any(of) | ConditionNode::NoneOf(of) => {
                 of.iter().for_each(|node| self.add_node(node));
             }

@@ -9,6 +9,7 @@ use octelium_api::{
         condition::{self, Type},
         policy::{Spec, spec},
     },
+    selector::Selects,
     source::Source,
 };
 use serde_json::json;
@@ -17,7 +18,7 @@ use super::{Origin, PRIORITY_MAX, Rule, RuleId};
 use crate::{
     Condition, Effect, Error,
     compile::{Compiler, ConditionNode},
-    term::Term,
+    term::{Mode, Select, Targets, Term},
 };
 
 fn written(r#type: Type) -> core::Condition {
@@ -32,12 +33,19 @@ pub(super) fn rule(
     origin: &Arc<Origin>,
     path: &str,
 ) -> Rule {
-    let Requirement { when, marked, mark, approval, read_only, writes } = requirement;
+    let Requirement { when, marked, mark, approval, read_only, writes, .. } = requirement;
     let path = format!("{path}.require[{index}].when");
     let reads_of_others = std::mem::take(&mut compiler.reads);
     compiler.purpose = None;
 
     let mut terms = Vec::new();
+    if !requirement.selects_all() {
+        let selector = requirement.selector();
+        // A fallback can be left out, but a mark must be stored before any target is asked.
+        let targets = if *read_only || approval.is_some() { Targets::First } else { Targets::All };
+        let words = selector.words("`");
+        terms.push((compiler.term(Term::Select(Select { selector, mode: Mode::Restricts(targets) })), words));
+    }
     if !when.is_empty() {
         let node = compiler.text(when, &path, false, |expr| ConditionNode::Term(Arc::new(Term::When(expr))));
         terms.push((node, when.clone()));

@@ -41,9 +41,10 @@ const LFS_MEMBERS: [&str; 5] = ["operation", "objects", "transfers", "ref", "has
 static SERVICE_NAME: LazyLock<Access> =
     LazyLock::new(|| Access::Subject(SubjectKind::Service, vec!["metadata".into(), "name".into()]));
 
-/// With one of these, a `GET` opens a connection for any message, or some servers take it for another method.
-static DISGUISES: LazyLock<Vec<Access>> = LazyLock::new(|| {
-    let headers = ["sec-websocket-version", "x-http-method-override", "x-http-method", "x-method-override"];
+/// With it, a `GET` opens a connection for any message.
+static WEBSOCKET: LazyLock<Access> = LazyLock::new(|| Access::Header(Via::Http, "sec-websocket-version".into()));
+static OVERRIDES: LazyLock<Vec<Access>> = LazyLock::new(|| {
+    let headers = ["x-http-method-override", "x-http-method", "x-method-override"];
     let headers = headers.into_iter().map(|name| Access::Header(Via::Http, name.into()));
     headers.chain([Access::QueryParam(Via::Http, "_method".into())]).collect()
 });
@@ -124,10 +125,16 @@ fn is_lfs_download(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalEr
     Ok(is_download && members.iter().all(|(name, _)| LFS_MEMBERS.contains(&&**name)))
 }
 
-fn is_disguised(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+/// Whether some servers take it for another method than its own.
+pub(super) fn overrides_method(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
+    condition::find(OVERRIDES.iter(), true, budget, |access, budget| input.has(access, budget))
+}
+
+pub(super) fn is_disguised(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {
     // Java's client offers `h2c` with each request, and the gateway never accepts it.
     Ok(is(&UPGRADE, input, budget, |protocol| protocol != "h2c")?
-        || condition::find(DISGUISES.iter(), true, budget, |access, budget| input.has(access, budget))?)
+        || input.has(&WEBSOCKET, budget)?
+        || overrides_method(input, budget)?)
 }
 
 fn mcp_writes(input: Input<'_>, budget: &mut Budget) -> Result<bool, EvalError> {

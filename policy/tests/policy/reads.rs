@@ -45,6 +45,8 @@ fn reads_name_what_is_read_and_no_more() {
                 marks: false,
                 mark_rules: false,
                 git_fetch: false,
+                models: false,
+                tools: false,
                 ..Reads::ALL
             },
         ),

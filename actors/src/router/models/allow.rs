@@ -9,7 +9,7 @@ use octelium_api::{
     core::service::{Spec, spec},
     validate::Violation,
 };
-use octelium_policy::{Budget, Condition, Context, EvalError, Policy, ServiceView, Value};
+use octelium_policy::{Asked, Budget, Condition, Context, EvalError, Policy, ServiceView, Value};
 
 use super::{
     ModelRoute, Models, Resolved, Target,
@@ -198,10 +198,12 @@ impl Route {
         })
     }
 
-    /// The same, and whether its target's `condition` could hold in a `context` without a prompt.
+    /// The same, and whether it is open to the caller's marks, and its target's `condition` could hold in a `context` without a prompt.
     pub fn may_serve(&self, model: &Resolved<'_>, session: Option<&SessionEntry>, context: &Context<'_>) -> bool {
         let could_hold = |condition: &Condition| condition.evaluate(context, None, &mut Budget::new()) != Ok(false);
-        model.target.condition.as_ref().is_none_or(could_hold) && self.may_use(model, session, context)
+        model.target.condition.as_ref().is_none_or(could_hold)
+            && session.is_none_or(|session| model.target.config.closing_mark(session.marks()).is_none())
+            && self.may_use(model, session, context)
     }
 
     /// What the decision takes a name for, which doesn't know the configuration: the default's models, or else all others'.
@@ -270,5 +272,9 @@ impl ServiceView for Route {
 
     fn provider_models(&self, asked: &str) -> Value {
         Route::provider_models(self, asked)
+    }
+
+    fn lists(&self, names: &[String], asked: Asked<'_>) -> bool {
+        Route::lists(self, names, asked)
     }
 }

@@ -130,7 +130,9 @@ impl Amendments {
 
     fn rule<T>(&mut self, plugin: &block::Plugin, action: T, path: &str) -> Compiled<Rule<T>> {
         let written = plugin.condition.clone().unwrap_or_default();
-        let compiled = Condition::compile(&written, &format!("{path}.condition")).map_err(violations)?;
+        let chooses = matches!(plugin.r#type, Some(block::plugin::Type::Model(_)));
+        let compile = if chooses { Condition::compile_choice } else { Condition::compile };
+        let compiled = compile(&written, &format!("{path}.condition")).map_err(violations)?;
         self.reads |= compiled.reads();
         let condition = (!matches!(written.r#type, Some(condition::Type::MatchAny(true)))).then_some(compiled);
         Ok(Rule { name: plugin.name.as_str().into(), condition, deny_message: Box::default(), action })

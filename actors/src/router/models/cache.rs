@@ -34,7 +34,8 @@ pub struct Cache {
 impl Cache {
     /// `path` is that of the plugin.
     pub(super) fn compile(plugin: &Plugin, block: &SemanticCache, path: &str) -> Result<Self, Vec<Violation>> {
-        let condition = Condition::compile(&plugin.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
+        let condition =
+            Condition::compile_choice(&plugin.condition.clone().unwrap_or_default(), &format!("{path}.condition"));
         let scope = match block.scope.as_ref().and_then(|scope| scope.r#type.as_ref()) {
             None | Some(scope::Type::PerUser(_)) => Some(Key::User),
             Some(scope::Type::PerSession(_)) => Some(Key::Session),

@@ -91,6 +91,8 @@ codes! {
     TaskLimit = "TASK_LIMIT", TOO_MANY_REQUESTS,
     /// A rule marks this request, and the caller cannot carry that mark.
     MarkRefused = "MARK_REFUSED", FORBIDDEN,
+    /// The provider is closed to callers with one of this caller's marks.
+    ProviderClosed = "PROVIDER_CLOSED", FORBIDDEN,
     /// The marks of the caller cannot be read or stored now.
     MarksUnavailable = "MARKS_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// The CORS settings of the Service do not allow this origin.

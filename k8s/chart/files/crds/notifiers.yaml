@@ -62,6 +62,7 @@ spec:
                   - DEPENDENCY_FAILING
                   - DATA_LOST
                   - CAPACITY_LOW
+                  - SELECTOR_UNMATCHED
                   type: string
                 nullable: true
                 type: array

@@ -56,7 +56,7 @@ pub fn texts(condition: &Condition) -> Vec<&str> {
         Some(Type::All(all)) => &all.of,
         Some(Type::Any(any)) => &any.of,
         Some(Type::None(none)) => &none.of,
-        Some(Type::MatchAny(_) | Type::Opa(_)) | None => return Vec::new(),
+        Some(Type::MatchAny(_) | Type::Opa(_) | Type::Select(_)) | None => return Vec::new(),
     };
     parts.iter().flat_map(texts).collect()
 }

@@ -3,6 +3,7 @@
 
 use octelium_api::{
     core::{Requirement, service::spec::Allow},
+    selector::Selects,
     source::{Source, Subject},
 };
 use octelium_policy::Origin;
@@ -71,13 +72,14 @@ pub(super) fn grant_condition(services: &[String]) -> String {
 /// A requirement as a sentence, with names in backticks. `under` is the path of its route, and `shown_when` is as much of its `when`
 /// as there is room for.
 pub fn requirement(requirement: &Requirement, under: Option<&str>, shown_when: &str) -> String {
-    let Requirement { when, marked, mark, approval, read_only, writes } = requirement;
+    let Requirement { when, marked, mark, approval, read_only, writes, name, .. } = requirement;
     let effects = [
         read_only.then(|| "may only read".to_owned()),
         approval.as_ref().map(|approval| format!("need the approval of {}", approvers(approval))),
         (!mark.is_empty()).then(|| format!("give their caller the mark `{mark}`")),
     ];
     let conditions = [
+        (!requirement.selects_all()).then(|| requirement.words("`")),
         writes.then(|| "they may change something".to_owned()),
         (!marked.is_empty()).then(|| format!("the caller is marked `{}`", marked.join("` and `"))),
         (!when.is_empty()).then(|| format!("`{shown_when}`")),
@@ -85,6 +87,7 @@ pub fn requirement(requirement: &Requirement, under: Option<&str>, shown_when: &
     let joined = |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(" and ");
 
     let requests = under.map_or_else(|| "Requests".to_owned(), |path| format!("Requests under `{path}`"));
+    let requests = if name.is_empty() { requests } else { format!("`{name}`: {requests}") };
     match joined(&conditions).as_str() {
         "" => format!("{requests} {}.", joined(&effects)),
         conditions => format!("{requests} {} if {conditions}.", joined(&effects)),

@@ -130,6 +130,7 @@ fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
         Type::ExportFailing => "failing exports",
         Type::ApprovalPending => "pending approvals",
         Type::ToolChanged => "changed tools",
+        Type::SelectorUnmatched => "selectors of what is gone",
         Type::AccidentalAdministrator => "accidental administrators",
         Type::ArchiveFailing => "failures of the archive",
         Type::DependencyFailing => "failing outside services",

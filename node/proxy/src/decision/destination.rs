@@ -11,6 +11,7 @@ use octelium_actors::{
 };
 use octelium_api::{
     Object,
+    conditions::{self, Test},
     core::service::spec::PathRoute,
     long_form::{routes::is_under, upstream},
 };
@@ -278,13 +279,18 @@ impl Transfer<'_> {
         approval::still_allows(&request, &decision).then_some(()).ok_or(Refusal::Denied)
     }
 
-    /// A collection is copied or replaced with all that is in it, so each route below it must admit the caller too.
+    /// A collection is copied or replaced with all that is in it, so each route and selected path below it must admit the caller too.
     fn check_members(&self, collection: &Request) -> Result<(), Refusal> {
         let others = readings::others(collection.path(), &collection.target);
         let paths = others.iter().map(|reading| reading.path.as_str()).chain([collection.path()]);
         let paths: Vec<_> = paths.map(str::to_ascii_lowercase).collect();
 
-        for PathRoute { path: member, .. } in self.path_routes() {
+        let parts = conditions::of(&self.route.service.stored().object);
+        let selected = parts.iter().filter(|part| part.restricts).flat_map(|part| match &part.test {
+            Test::Selector(selector) => &selector.paths[..],
+            Test::Expression(_) => &[],
+        });
+        for member in self.path_routes().map(|route| &route.path).chain(selected) {
             let lower = member.to_ascii_lowercase();
             if paths.iter().any(|path| is_under(&lower, path)) {
                 self.check_rules(self.request_for(member)?)?;

@@ -508,6 +508,9 @@ fn decide(
     let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());
     let seen = octelium_actors::context_of(route, session.map(AsRef::as_ref), Some(&context), now.unix_nanos);
     let decision = authorize::decide(route, session, &seen);
+    if let Some((began, session)) = caller.zip(session).filter(|_| !route.closing_marks.is_empty()) {
+        super::closed::check_in_flight(request, route, &began.session, session)?;
+    }
     let is_allowed_as_before = |seen: &octelium_policy::Context<'_>| {
         let sessions = caller.zip(session).filter(|_| reads.mark_rules);
         sessions.is_some_and(|(began, session)| marks::allow_as_before(request, route, &began.session, session, seen))

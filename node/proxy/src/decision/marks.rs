@@ -10,7 +10,7 @@ use octelium_actors::{access, context_of, marks, router::Route, sessions::Sessio
 use octelium_api::{core::session::status::MarkSource, marks::CALL_BYTES_MAX};
 use octelium_policy::{Context, LlmField, McpField, Request as _, Value};
 
-use super::{approval, context::RequestContext, in_flight, newer_routes};
+use super::{approval, closed::MarksKnown, context::RequestContext, in_flight, newer_routes};
 use crate::{
     Now, Proxy,
     exchange::{Exchange, Request},
@@ -34,7 +34,7 @@ pub(crate) struct Marking {
 }
 
 /// The caller, or that of the tool whose request goes to an anonymous Service.
-fn caller(exchange: &Exchange) -> Option<&Arc<SessionEntry>> {
+pub(super) fn caller(exchange: &Exchange) -> Option<&Arc<SessionEntry>> {
     exchange.session().or_else(|| Some(&exchange.request.tool.as_ref()?.caller.as_ref()?.session))
 }
 
@@ -77,19 +77,22 @@ async fn renew_caller(proxy: &Proxy, exchange: &mut Exchange) -> Result<(), Reje
 /// Catches up if marks matter to this request, and notes those that it sets.
 pub(crate) async fn prepare(proxy: &Proxy, exchange: &mut Exchange, route: &Route) -> Result<(), Rejection> {
     let is_dependent = ask_rules(exchange, route, marks::bear_on);
-    if !is_dependent && ask_rules(exchange, route, marks::set_by).is_empty() {
+    if !is_dependent && route.closing_marks.is_empty() && ask_rules(exchange, route, marks::set_by).is_empty() {
         return Ok(());
     }
     // Also for a mark that this node shows already, since a person may have cleared it at another.
     match catch_up(proxy, exchange).await {
         Err(rejection) if lacks_quorum(proxy, &rejection) => {
+            // A message of a voice conversation has what its handshake knew.
+            exchange.request.marks_known = MarksKnown::No;
             renew_caller(proxy, exchange).await?;
             if is_dependent && ask_rules(exchange, route, marks::newer_bear_on) {
                 return Err(rejection);
             }
             exchange.outcome.marks.get_or_insert_default().is_stale = true;
         }
-        caught_up => caught_up?,
+        Err(rejection) => return Err(rejection),
+        Ok(()) => exchange.request.marks_known = MarksKnown::now(&exchange.request),
     }
 
     note(exchange, route);
@@ -182,6 +185,11 @@ fn source(request: &Request) -> MarkSource {
     MarkSource { service, call, decision_id: request.id.to_string(), ..MarkSource::default() }
 }
 
+/// Whether the caller has sent all of it.
+pub(super) fn is_complete(request: &Request) -> bool {
+    !request.wants_upgrade && (request.buffered.is_some() || request.declared_bytes == Some(0))
+}
+
 /// Whether a request in flight, which rules refuse in `context`, is allowed without the marks that can't have influenced it.
 /// Those are its own, and if it was complete when it was decided for the entry `began`, all that came since.
 #[cold]
@@ -192,9 +200,8 @@ pub(crate) fn allow_as_before(
     session: &SessionEntry,
     context: &Context<'_>,
 ) -> bool {
-    let is_complete = !request.wants_upgrade && (request.buffered.is_some() || request.declared_bytes == Some(0));
     let id = request.id.to_string();
-    let counted: Vec<_> = match is_complete {
+    let counted: Vec<_> = match is_complete(request) {
         true => began.marks().to_vec(),
         false => session.marks().iter().filter(|source| source.decision_id != id).cloned().collect(),
     };
@@ -223,5 +230,5 @@ pub(crate) fn record(out: &mut impl Members, exchange: &Exchange, marking: &Mark
 
 /// Whether the cause of a refusal with this code is for the caller to read.
 pub(crate) fn is_told(code: Code) -> bool {
-    matches!(code, Code::MarkRefused | Code::MarksUnavailable)
+    matches!(code, Code::MarkRefused | Code::MarksUnavailable | Code::ProviderClosed)
 }

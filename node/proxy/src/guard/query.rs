@@ -138,6 +138,11 @@ impl Client<'_> {
         request.body = Body::full(encoded);
 
         let exchange = async {
+            // The response may be the very data for which its request has marked the caller.
+            if self.leg == Leg::Response {
+                Box::pin(crate::decision::closed::check_newest(&guards.proxy, caller.as_ref(), &external.config))
+                    .await?;
+            }
             let forwarder = &guards.proxy.forwarder;
             let mut response = forwarder
                 .call((cause, caller.as_ref()), &guards.route, &external.config, &guards.routes, request)

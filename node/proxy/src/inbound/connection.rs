@@ -134,6 +134,7 @@ impl Exchange {
                 egress: None,
                 approvals: None,
                 route: None,
+                marks_known: crate::decision::closed::MarksKnown::No,
                 routes_index: u64::MAX,
                 routed: None,
                 upstream_session: None,

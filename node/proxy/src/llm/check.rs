@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     Proxy, RouteContext,
+    decision::closed::MarksKnown,
     exchange::{self, Caller, Exchange},
     protocol,
 };
@@ -155,8 +156,8 @@ impl Checker<'_> {
 
     /// A name that a wildcard matches: if possible, that of the cheapest model for chat that the provider lists.
     async fn example(&self, model: &ModelRoute, target: &Target) -> Option<String> {
-        let cause = (self.cause, self.caller.as_ref());
-        let list = list::provider_list(self.cx, cause, target).await;
+        let cause = Box::new(exchange::Request { marks_known: MarksKnown::Needless, ..self.cause.copy() });
+        let list = list::provider_list(self.cx, (&cause, self.caller.as_ref()), target).await;
         let mut listed: Vec<_> = list.models.iter().map(|(name, _)| name).collect();
         listed.sort_by_cached_key(|name| matches!(self.mode(target, name), Mode::Embedding | Mode::Other));
         let known = target.current_models(self.cx.route.llm.as_deref());
@@ -183,6 +184,7 @@ impl Checker<'_> {
         call.prompt.get_or_init(|| prompt.clone());
         let (exchange, limit) = (self.exchange(probe, &call), TimeLimit::new(call.started, Some(TIMEOUT)));
         let plan = Plan {
+            obstacle: None,
             prompt,
             model: model.clone(),
             candidates: vec![candidate],
@@ -231,6 +233,7 @@ impl Checker<'_> {
             headers,
             protocol: protocol::Protocol::Llm(call.clone()),
             route: Some(self.cx.route.clone()),
+            marks_known: MarksKnown::Needless,
             ..self.cause.copy()
         };
         Exchange::child(request, self.caller.clone())

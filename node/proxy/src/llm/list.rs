@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::ModelContext;
 use crate::{
     Now, RouteContext,
+    decision::closed,
     decision::in_flight,
     exchange::{self, Caller, Exchange},
     respond::{Code, Rejection},
@@ -35,9 +36,11 @@ const LIST_MODELS_MAX: usize = 2000;
 
 pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Result<Response, Rejection> {
     let ModelContext { route, models, recognized, .. } = cx;
+    let wildcards = models.routes.iter().filter_map(|model| Some((model, lister(model)?)));
+    // A refusal for this caller would be kept as the provider's failure.
+    let wildcards: Vec<_> = wildcards.filter(|(_, target)| closed::check(exchange, &target.config).is_ok()).collect();
     let (guard, watched, _) = exchange.guarded();
     let cause = (watched.request, watched.caller);
-    let wildcards: Vec<_> = models.routes.iter().filter_map(|model| Some((model, lister(model)?))).collect();
     let lists = join_all(wildcards.iter().map(|(_, target)| provider_list(cx.of_route(), cause, target)));
     let lists = in_flight::until_revoked(guard, watched, pin!(lists)).await?;
 

@@ -1,6 +1,7 @@
 //! Decides which targets a request may go to, in which order, and which budgets it passes.
 
 mod budgets;
+mod duties;
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -8,12 +9,9 @@ use std::{
     sync::Arc,
 };
 
-use octelium_actors::{
-    router::{
-        Route,
-        models::{Cache, Funding, ModelName, ModelRoute, Resolved, Target, TokenLimit, budget::Spender},
-    },
-    sessions::SessionEntry,
+use octelium_actors::router::{
+    Route,
+    models::{Cache, Funding, ModelName, ModelRoute, Resolved, Target, TokenLimit, budget::Spender},
 };
 use octelium_api::{
     core::service::spec::config::llm::{
@@ -72,6 +70,8 @@ pub(super) struct Plan {
     pub cache: Option<(Arc<Cache>, Option<String>)>,
     /// Where the references of the body lead.
     pub accounts: Option<Rc<Accounts>>,
+    /// Why a target that could have served it is no candidate.
+    pub obstacle: Option<Box<Rejection>>,
 }
 
 /// A target that a request may go to.
@@ -215,7 +215,7 @@ impl Plan {
         let unix_nanos = proxy.views.clock.unix_nanos(started);
         // A plugin overrules `llm.model`.
         let is_final = chosen.is_some() && models.has_own_upstream;
-        let mut candidates = candidates(cx, session, (model, name, is_final), &prompt, &mut view)?;
+        let (mut candidates, obstacle) = candidates(cx, exchange, (model, name, is_final), &prompt, &mut view)?;
         super::dialect::plan(cx, &context, &mut candidates)?;
 
         super::own_account::select(call, model, &mut candidates, prompt.is_background)?;
@@ -238,6 +238,7 @@ impl Plan {
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }
+        spending.exempt_other_models(&limits, &context, &mut candidates);
 
         if candidates.len() > 1 {
             let sticky = model.sticky_to.as_ref().and_then(|expression| text(expression, &mut view).ok());
@@ -282,6 +283,7 @@ impl Plan {
             unsupported: super::dialect::unsupported(call, models.unsupported),
             cache,
             accounts: None,
+            obstacle,
         })
     }
 }
@@ -332,12 +334,14 @@ fn text(expression: &Expression, view: &mut RequestView<'_>) -> Result<Arc<str>,
 
 fn candidates(
     ModelContext { route, models, recognized, .. }: ModelContext<'_>,
-    session: Option<&SessionEntry>,
+    exchange: &Exchange,
     (model, asked, is_final): (&ModelRoute, &Arc<str>, bool),
     prompt: &Prompt,
     view: &mut RequestView<'_>,
-) -> Result<Vec<Candidate>, Rejection> {
+) -> Result<(Vec<Candidate>, Option<Box<Rejection>>), Rejection> {
+    let session = exchange.session().map(AsRef::as_ref);
     let (mut candidates, mut refusal) = (Vec::new(), None);
+    let mut obstacle = None;
     for target in &model.targets {
         if !target
             .condition
@@ -361,7 +365,12 @@ fn candidates(
         if matches!(&*name, "" | "." | "..") {
             continue;
         }
-        if !route.may_use(&Resolved { models, entry: model, target, sent: (*name).into() }, session, view.context) {
+        let resolved = Resolved { models, entry: model, target, sent: (*name).into() };
+        if !route.may_use(&resolved, session, view.context) {
+            continue;
+        }
+        if let Err(rejection) = duties::check(exchange, route, &prompt.model, &resolved) {
+            obstacle.get_or_insert_with(|| Box::new(rejection));
             continue;
         }
         match Candidate::new(route, target, name, recognized, prompt) {
@@ -376,10 +385,11 @@ fn candidates(
             candidates.remove(index);
         }
     }
-    match refusal {
-        _ if !candidates.is_empty() => Ok(candidates),
-        Some(refused) => Err(Rejection::new(Code::TranslationUnsupported, refused.message)),
-        None => Err(Rejection::new(Code::ModelUnknown, format!("no target of `{asked}` serves this request"))),
+    match (obstacle, refusal) {
+        (obstacle, _) if !candidates.is_empty() => Ok((candidates, obstacle)),
+        (Some(obstacle), _) => Err(*obstacle),
+        (None, Some(refused)) => Err(Rejection::new(Code::TranslationUnsupported, refused.message)),
+        (None, None) => Err(Rejection::new(Code::ModelUnknown, format!("no target of `{asked}` serves this request"))),
     }
 }
 

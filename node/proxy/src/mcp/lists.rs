@@ -420,10 +420,23 @@ impl<'a> Lists<'a> {
         }
     }
 
+    /// Notes the tools of each whole list, so that people are told of a selector that names none of them.
+    fn note_tools(&self, client: &Client) {
+        for (server, list) in &self.0 {
+            if list.cut.is_none() && !list.items.entries.iter().any(|entry| entry.is_stand_in) {
+                let mut names = list.items.entries.iter().map(|entry| entry.item.name.clone());
+                server.listed_tools.note(&mut names, client.holder(server) == 0, crate::Now::read().unix);
+            }
+        }
+    }
+
     /// What the caller sees, by server and name. Of two equal names it is the earlier server's.
     pub fn visible(&self, client: &Client, listing: Listing) -> Vec<Shown<'_>> {
         if listing == Listing::Tools {
             self.compare_with_pins(client);
+            if crate::decision::in_flight::reads(client.session(), &client.route).tools {
+                self.note_tools(client);
+            }
         }
         let (method, none) = (Value::string(listing.used_by().name()), Value::string(""));
         let has_prefix = matches!(listing, Listing::Tools | Listing::Prompts);

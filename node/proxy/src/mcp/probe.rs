@@ -4,11 +4,11 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 
 use octelium_actors::router::mcp::{Server, Servers};
 use octelium_api::control::DependencyFault;
-use octelium_mcp::{Link, Method, Version};
+use octelium_mcp::{Json, Link, Method, Version};
 
 use super::{Call, Client, turn::within};
 use crate::{
-    RouteContext,
+    Now, RouteContext,
     exchange::Exchange,
     protocol::Protocol,
     respond::{Code, Rejection},
@@ -44,7 +44,21 @@ pub(crate) async fn run(
     Box::pin(client.hang_up(server, &link)).await;
     match listed {
         Err(rejection) if rejection.code == Code::UpstreamAuth => Err(fault(server, &rejection)),
+        Ok(Some((result, _))) => {
+            note_tools(server, Json::new(&result));
+            Ok(())
+        }
         _ => Ok(()),
+    }
+}
+
+/// Notes a list that has only one page, for the check of selectors.
+fn note_tools(server: &Server, result: Json<'_>) {
+    let [tools, cursor] = result.pick(["tools", "nextCursor"]);
+    if tools.is_array() && !cursor.is_set() {
+        let own_names = tools.items().filter_map(|tool| tool.get("name").text()).filter(|name| server.serves(name));
+        let mut names = own_names.map(|name| format!("{}{name}", server.prefix).into());
+        server.listed_tools.note(&mut names, true, Now::read().unix);
     }
 }
 

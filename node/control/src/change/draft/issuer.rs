@@ -134,7 +134,7 @@ fn expressions<'c>(condition: &'c Condition, found: &mut Vec<&'c str>) {
         Some(Test::All(all)) => &all.of,
         Some(Test::Any(any)) => &any.of,
         Some(Test::None(none)) => &none.of,
-        Some(Test::MatchAny(_) | Test::Opa(_)) | None => return,
+        Some(Test::MatchAny(_) | Test::Opa(_) | Test::Select(_)) | None => return,
     };
     children.iter().for_each(|child| expressions(child, found));
 }

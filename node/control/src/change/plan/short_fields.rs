@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 
 use octelium_api::{
     Object, a2a, allow,
+    conditions::{self, Part, Test},
     core::service::Spec,
     level::{self, Level},
     long_form,
+    selector::Selects,
 };
 use octelium_policy::Request;
 use tonic::Code;
 
-use super::{Actor, Mode, key};
+use super::{Actor, Mode, closed, key};
 use crate::change::{draft::Draft, rejection::Violation, rules};
 
 const ADVICE: &str = "make this change with this gateway's own `octeliumctl`, or with `ControlService/Apply`";
@@ -25,12 +27,19 @@ type Counts = BTreeMap<String, usize>;
 pub(super) fn violation(actor: &Actor, mode: Mode, before: &Object, draft: &Draft) -> Option<Violation> {
     let advice = match mode {
         Mode::Update => ADVICE,
-        Mode::Apply if is_from_older_cli(actor) => "upgrade `octeliumctl`",
+        Mode::Apply if is_from_cli_before(Level::SELECTORS, actor) => "upgrade `octeliumctl`",
         Mode::Apply | Mode::Create => return None,
     };
     let refuse = |path: &str, fault: &str| {
         Violation::coded(Code::FailedPrecondition, draft.path_of(path), format!("{fault}; {advice}"))
     };
+    if let Some(path) = removed(&selections(before), &selections(&draft.object)) {
+        return Some(refuse(path, REMOVED));
+    }
+    if mode == Mode::Apply && !is_from_cli_before(Level::SCOPES, actor) {
+        return None;
+    }
+
     if let Some(path) = removed(&restrictions(before), &restrictions(&draft.object)) {
         return Some(refuse(path, REMOVED));
     }
@@ -56,11 +65,11 @@ pub(super) fn violation(actor: &Actor, mode: Mode, before: &Object, draft: &Draf
 }
 
 /// Its `edit`, `get` and `export` leave out what it doesn't know. The manifests of a rollback or restore don't pass through it.
-fn is_from_older_cli(actor: &Actor) -> bool {
+fn is_from_cli_before(level: Level, actor: &Actor) -> bool {
     let Some(call) = actor.call.as_ref().filter(|_| actor.operation.ends_with("/Apply")) else { return false };
     let is_cli = call.header("user-agent").is_some_and(|agent| agent.starts_with("octelium-cli/"));
     let known = call.header(level::OF_CLIENT).and_then(|number| number.parse().ok()).map(Level);
-    is_cli && known < Some(Level::SCOPES)
+    is_cli && known < Some(level)
 }
 
 fn removed<'c>(had: &'c Counts, has: &Counts) -> Option<&'c String> {
@@ -69,6 +78,18 @@ fn removed<'c>(had: &'c Counts, has: &Counts) -> Option<&'c String> {
 
 fn count(counts: &mut Counts, path: &str) {
     *counts.entry(path.replace(|sign: char| sign.is_ascii_digit(), "")).or_default() += 1;
+}
+
+/// Those of the fields that came with [`Level::SELECTORS`].
+fn selections(object: &Object) -> Counts {
+    let mut counts = Counts::new();
+    for Part { path, test, shared_service, .. } in conditions::of(object) {
+        let Test::Selector(selector) = test else { continue };
+        let new = selector.lists().filter(|(list, _)| shared_service.is_none() || !list.is_callee());
+        new.for_each(|(list, _)| count(&mut counts, &format!("{path}.{}", list.field())));
+    }
+    closed::marks_of(object).iter().for_each(|_| count(&mut counts, "spec.config.notAfter"));
+    counts
 }
 
 /// Those of the fields that came with [`Level::SCOPES`].

@@ -7,6 +7,7 @@ use octelium_api::{
     control::AccessGrant,
     core::{Condition, condition},
     name::canonical_service,
+    selector::Selects,
     source::Source,
     team::Team,
     text::shorten,
@@ -234,9 +235,7 @@ impl<'a> Writer<'a> {
         let service = text.split('"').nth(1)?;
         let shares: Vec<_> = shares.iter().filter(|share| canonical_service(&share.name) == service).collect();
         let [share] = shares[..] else { return None };
-        let lists = [("model", &share.models), ("tool", &share.tools), ("operation", &share.operations)];
-        let (noun, list) = lists.into_iter().find(|(_, list)| !list.is_empty())?;
-        Some(Formula::term(format!("the {noun} is {}", list.join(" or "))))
+        (!share.selects_all()).then(|| Formula::term(share.words("")))
     }
 
     fn name(&self, step: &Step<'_>) -> String {
@@ -308,6 +307,7 @@ fn formula(condition: &Condition, bytes_max: usize) -> Formula {
             let module = opa.r#type.as_ref().map_or("", |condition::opa::Type::Inline(text)| text);
             term(&format!("Rego {{ {module} }}"))
         }
+        Some(condition::Type::Select(selector)) => Formula::term(selector.words("")),
         Some(condition::Type::MatchAny(holds)) => Formula::Always(*holds),
         None => Formula::Always(false),
     }

@@ -149,7 +149,8 @@ impl Case {
     /// Returns the rule that decides, if it may be named.
     fn add_sample(&self, decided: &Decided, all: &mut Explanation, censor: &mut Censor<'_>) -> Option<DecidingRule> {
         let (seen, goes_on) = (&self.seen, matches!(decided.verdict, Verdict::Allowed | Verdict::NeedsApproval));
-        let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().filter(|_| goes_on));
+        let closed = self.closed(&all.model);
+        let ending = seen.refusal.as_ref().or(seen.obstacle.as_ref().or(closed.as_ref()).filter(|_| goes_on));
         all.set_verdict(decided.verdict);
         all.service = self.route.as_ref().map(|route| route.reference.name.clone()).unwrap_or_default();
         if !self.kubernetes_object.is_empty() && censor.shows("Service") {
@@ -230,7 +231,8 @@ impl Case {
     fn upstreams(&self, config: &EffectiveConfig, model: &str) -> Vec<String> {
         if let Some(models) = config.models.as_ref().filter(|_| self.seen.request.llm(LlmField::Protocol).is_ok()) {
             let targets = models.find(model).into_iter().flat_map(|found| &found.targets);
-            return targets.map(|target| format!("{}/{}", target.config.name, target.model_for(model))).collect();
+            let open = targets.filter(|target| target.config.closing_mark(self.callers_marks()).is_none());
+            return open.map(|target| format!("{}/{}", target.config.name, target.model_for(model))).collect();
         }
         let config = match (&config.servers, self.seen.request.mcp(McpField::Server)) {
             (Some(servers), Ok(Value::String(name))) => servers.named(name.as_bytes()).map(|server| &*server.config),

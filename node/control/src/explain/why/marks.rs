@@ -6,6 +6,7 @@ use octelium_actors::marks::set_by;
 use octelium_api::{
     control::explanation::Verdict, core::session::status::MarkSource, marks::describe, name::API_SERVICE,
 };
+use octelium_http::Rejection;
 
 use super::{Case, Recorded, explanation::items, recorded::text, rights::Censor};
 
@@ -42,6 +43,19 @@ impl Case {
             (is_asked && self.seen.answer.is_none()).then(|| set_by(route, self.session.as_deref(), context))
         });
         marks.flatten().unwrap_or_default()
+    }
+
+    /// The assumed or recorded marks, or else the caller's own.
+    pub(super) fn callers_marks(&self) -> &[MarkSource] {
+        self.marks.as_deref().or(self.session.as_ref().map(|session| session.marks())).unwrap_or_default()
+    }
+
+    /// The refusal of a call for a model whose every target is closed to its caller. A plugin could choose another model.
+    pub(super) fn closed(&self, model: &str) -> Option<Rejection> {
+        let models = self.seen.config.as_ref()?.models.as_ref().filter(|it| it.amendments.models.is_empty())?;
+        let targets = models.find(model).filter(|_| !model.is_empty())?.targets.iter();
+        let refusals = targets.map(|target| target.config.check_marks(self.callers_marks()).err());
+        refusals.collect::<Option<Vec<_>>>()?.into_iter().next()
     }
 
     /// Sentences about marks. `verdict` is that of the present rules.

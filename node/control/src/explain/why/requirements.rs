@@ -44,7 +44,7 @@ pub(super) fn reword(step: &Step<'_>, parts: &[Part], rule: &mut ExplainedRule) 
 /// The command that changes it, after what to change.
 pub(super) fn remedy(ExplainedRule { kind, resource, .. }: &ExplainedRule) -> String {
     format!(
-        "No rule exempts from a requirement. If it should pass, narrow its `when` or remove it: `octeliumctl edit {} {resource}`.",
+        "No rule exempts from a requirement. If it should pass, narrow or remove it: `octeliumctl edit {} {resource}`.",
         kind.to_ascii_lowercase()
     )
 }

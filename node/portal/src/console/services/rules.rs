@@ -11,6 +11,7 @@ use octelium_api::{
     long_form,
     meta::GetOptions,
     name, require,
+    selector::Selects,
     source::{Generated, Source},
 };
 use octelium_control::{short_forms, why::approvers};
@@ -145,5 +146,6 @@ pub fn outline(condition: &Condition) -> String {
         Some(condition::Type::Any(any)) => list("any of", &any.of),
         Some(condition::Type::None(none)) => list("none of", &none.of),
         Some(condition::Type::Opa(_)) => "Rego".to_owned(),
+        Some(condition::Type::Select(selector)) => selector.words(""),
     }
 }

@@ -151,6 +151,7 @@ impl<'a> Sender<'a> {
             if length >= CHUNK_BYTES
                 && (self.open.is_some() || length > WHOLE_BYTES_MAX || !self.reservation.resize(length))
             {
+                self.check_marks().await?;
                 let mut open = self.open.take().unwrap_or_else(|| self.begin());
                 open.send(std::mem::take(&mut self.buffer).into()).await?;
                 self.reservation.resize(0);
@@ -158,6 +159,12 @@ impl<'a> Sender<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The caller may have read marked data since it sent the head.
+    async fn check_marks(&self) -> Result<(), Rejection> {
+        let caller = self.files.exchange.caller.as_ref();
+        Box::pin(crate::decision::closed::check_newest(&self.files.proxy, caller, &self.target.config)).await
     }
 
     fn begin(&self) -> Open<'a> {
@@ -172,6 +179,7 @@ impl<'a> Sender<'a> {
 
     /// Sends the last bytes, and returns the provider's object. An error may repeat `raw_id`.
     pub async fn finish(mut self, last: &[u8], raw_id: &str) -> Result<Bytes, Failed> {
+        self.check_marks().await?;
         self.buffer.extend_from_slice(last);
         let rest = Bytes::from(std::mem::take(&mut self.buffer));
         let Some(mut open) = self.open.take() else {

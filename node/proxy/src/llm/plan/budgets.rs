@@ -2,10 +2,14 @@
 
 use std::{cell::Cell, rc::Rc, sync::Arc};
 
-use octelium_actors::router::models::{
-    Funding, ModelRoute, Resolved, TokenLimit,
-    budget::{CompiledBudget, Selected, Spender},
+use octelium_actors::router::{
+    aliases::Serving,
+    models::{
+        Funding, ModelRoute, Resolved, TokenLimit,
+        budget::{CompiledBudget, Selected, Spender},
+    },
 };
+use octelium_policy::{Budget, Context};
 
 use super::{Candidate, Limits};
 use crate::{
@@ -70,6 +74,24 @@ impl<'a> Spending<'a> {
             candidate.coverage.exempt = Some(exempt.into());
         }
         (payer, all)
+    }
+
+    /// Frees each candidate of the plugins' limits that a selector has chosen for other models.
+    pub fn exempt_other_models(&self, limits: &Limits, context: &Context<'_>, candidates: &mut [Candidate]) {
+        let ModelContext { route, models, .. } = self.cx;
+        // One that is shared also stands for the other plugins of its name.
+        let selecting = limits.iter().filter(|(it, _)| it.condition.reads().models && it.budget.shared_as.is_none());
+
+        for (limit, _) in selecting {
+            for Candidate { target, model, coverage, .. } in candidates.iter_mut() {
+                let model = &Resolved { models, entry: self.entry, target, sent: (**model).into() };
+                let context = Context { service_view: Some(&Serving { route, model }), ..*context };
+                if limit.condition.holds_for_some_reading(&context, &mut Budget::default()) == Ok(false) {
+                    let others = coverage.exempt.iter().flat_map(|exempt| exempt.iter());
+                    coverage.exempt = Some(others.chain([limit]).cloned().collect());
+                }
+            }
+        }
     }
 
     fn select_at(&self, candidate: &Candidate, depends_on_target: &Cell<bool>) -> (&'a str, Vec<Selected<'a>>) {

@@ -244,6 +244,7 @@ impl Provider {
         let trace = (Trace::of(&request.headers, false, &proxy.random), Default::default());
         let mut exchange = Exchange::new(request, (proxy.next_id(), Now::read().time), (peer, None, Some(0)), trace, 0);
         exchange.request.route = Some(self.route.clone());
+        exchange.request.marks_known = crate::decision::closed::MarksKnown::Needless;
         exchange.caller =
             self.session.clone().map(|session| Caller { session, token: LiveToken { id: 0, until_unix: 0 } });
         exchange

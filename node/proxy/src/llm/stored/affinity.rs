@@ -130,14 +130,16 @@ pub(in crate::llm) async fn follow(
     plan.accounts =
         Box::pin(Accounts::find(proxy, exchange, route, models, &reserver, bytes, plan.prompt.has_conversation))
             .await?;
-    let Plan { accounts, candidates, prompt, model, .. } = plan;
+    let Plan { accounts, candidates, prompt, model, obstacle, .. } = plan;
+    // What it refers to may be at a target that is closed to its caller.
+    let mut refuse = |otherwise| obstacle.take().map_or(otherwise, |obstacle| *obstacle);
     let required = accounts.as_ref().and_then(|accounts| accounts.references.required());
     if prompt.has_conversation {
         required.ok_or_else(conversation::not_created)?;
         candidates.retain(|candidate| candidate.way == Way::Same);
         if candidates.is_empty() {
             let cause = "`conversation` can't be translated for this model; continue with `previous_response_id`";
-            return Err(Rejection::new(Code::PromptInvalid, cause));
+            return Err(refuse(Rejection::new(Code::PromptInvalid, cause)));
         }
     } else if prompt.continues {
         candidates.retain(|candidate| candidate.way == Way::Same);
@@ -165,5 +167,5 @@ pub(in crate::llm) async fn follow(
             None => _ = accounts.prefer(candidates, caller_key(&exchange.request)),
         }
     }
-    if candidates.is_empty() { Err(unreachable()) } else { Ok(()) }
+    if candidates.is_empty() { Err(refuse(unreachable())) } else { Ok(()) }
 }

@@ -64,6 +64,7 @@ impl Forwarder {
             return Err(Rejection::new(Code::PathInvalid, "some upstreams read it as a path outside its prefix"));
         }
         crate::decision::anonymous::check_rewrite(exchange, route)?;
+        crate::decision::closed::check(exchange, config)?;
 
         // The credential comes first, as getting it may take time.
         let credential = match &config.auth {

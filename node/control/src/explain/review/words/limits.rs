@@ -6,6 +6,7 @@ use octelium_api::{
     core::{Condition, Requirement, condition, service::spec::Allow},
     long_form::routes::is_under_in_any_case,
     name,
+    selector::Selects,
     source::{Source, Subject},
 };
 use octelium_policy::Step;
@@ -126,6 +127,9 @@ impl Writer<'_> {
         // The enforcement rules of a `require` only say which route has it.
         let mut applies =
             if matches!(source, Source::Requirement(_)) { Formula::Always(true) } else { self.is_enforced(step) };
+        if !requirement.selects_all() && step.result.is_err() {
+            applies = applies.join(AND, Formula::term(requirement.words("")));
+        }
         if !when.is_empty() && step.result.is_err() {
             let written = Condition { r#type: Some(condition::Type::Match(when.clone())) };
             applies = applies.join(AND, formula(&written, SOURCE_BYTES_MAX));

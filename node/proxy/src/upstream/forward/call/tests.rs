@@ -135,6 +135,7 @@ fn callers_request() -> exchange::Request {
         cors: None,
         protocol: Protocol::Http,
         route: None,
+        marks_known: crate::decision::closed::MarksKnown::No,
         routes_index: 0,
         routed: None,
         operation: None,
