@@ -64,7 +64,7 @@ enum Command {
     },
     /// Have each node compare its files of access records with their digests, and name those that were changed or removed
     Records(records::Arguments),
-    /// Show whom a switch to edition 2 would affect, and what to edit first. Changes nothing
+    /// Show whom a switch to edition 2 would affect, what to edit first, and the traps in stored rules. Changes nothing
     Edition,
     /// Say which Kubernetes Ingresses and routes would be served, and what to change in the others. Needs no cluster
     #[command(visible_alias = "ingresses")]

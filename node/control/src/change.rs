@@ -19,6 +19,7 @@ pub(crate) mod rights;
 pub(crate) mod rules;
 pub(crate) mod signing_secret;
 pub(crate) mod store;
+pub(crate) mod unmatched;
 pub(crate) mod upgrade;
 pub(crate) mod upstreams;
 pub(crate) mod version;

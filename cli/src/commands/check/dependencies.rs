@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub(crate) async fn run(cluster: &mut Cluster, format: Option<Format>) -> anyhow::Result<()> {
-    let checks = match all_checks(cluster).await {
+    let checks = match all_checks(cluster, "").await {
         Err(error) if error.downcast_ref::<rpc::Error>().is_some_and(|error| error.code() == Code::Unimplemented) => {
             bail!("this node is too old to probe its dependencies: upgrade it, or see `octeliumctl check --help`")
         }
@@ -30,9 +30,15 @@ pub(crate) async fn run(cluster: &mut Cluster, format: Option<Format>) -> anyhow
     Ok(())
 }
 
-async fn all_checks(cluster: &mut Cluster) -> anyhow::Result<Vec<DependencyCheck>> {
+/// The stored rules that don't bind what they seem to, each as a sentence. Nothing is probed.
+pub(super) async fn stored_traps(cluster: &mut Cluster) -> anyhow::Result<Vec<String>> {
+    let faults = all_checks(cluster, "~rules").await?.into_iter().filter_map(|check| Some((check.name, check.fault?)));
+    Ok(faults.map(|(name, fault)| format!("{name}: {}; {}", fault.problem, fault.remedy)).collect())
+}
+
+async fn all_checks(cluster: &mut Cluster, cursor: &str) -> anyhow::Result<Vec<DependencyCheck>> {
     let mut checks = Vec::new();
-    let mut request = CheckDependenciesRequest::default();
+    let mut request = CheckDependenciesRequest { cursor: cursor.to_owned() };
     loop {
         let page = cluster.control_patiently(async |control| control.check_dependencies(request.clone()).await).await?;
         checks.extend(page.checks);

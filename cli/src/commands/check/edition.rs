@@ -32,8 +32,13 @@ pub(super) async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
     let bytes = cluster.call(async |channel| stored::get(channel, kind, "").await).await?;
     let config = kind.decode(&bytes)?;
     let present = Edition::of_config(&config).unwrap_or_default();
+    let traps = super::dependencies::stored_traps(cluster).await.unwrap_or_else(|error| {
+        output::warning(&format!("stored rules weren't checked: {error:#}"));
+        Vec::new()
+    });
+    let traps = section("Stored rules that don't bind what they seem to", traps);
     if !latest.follows(present) {
-        return Ok(output::result(&format!("The cluster is in edition {present}, which is the newest.\n"))?);
+        return Ok(output::result(&format!("The cluster is in edition {present}, which is the newest.\n{traps}"))?);
     }
 
     let field = format!("spec.edition={latest}");
@@ -69,7 +74,7 @@ pub(super) async fn run(cluster: &mut Cluster) -> anyhow::Result<()> {
         None => format!("octeliumctl set clusterconfig {field}"),
     };
     Ok(output::result(&format!(
-        "The cluster is in edition {present}. Edition {latest} {verdict}\n{findings}{}",
+        "The cluster is in edition {present}. Edition {latest} {verdict}\n{findings}{traps}{}",
         section("To switch", [switch])
     ))?)
 }

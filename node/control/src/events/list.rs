@@ -31,7 +31,7 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The types whose subject is a Credential.
 const OF_KEYS: [Type; 2] = [Type::KeyExpiring, Type::KeyMakerLeft];
 /// Each other type, the methods of which any shows its facts, and whether they show them to teams.
-const SHOWN_BY: [(Type, &[&str], bool); 15] = [
+const SHOWN_BY: [(Type, &[&str], bool); 16] = [
     (Type::BudgetWarning, &["ListRateLimits"], true),
     (Type::BudgetSpent, &["ListRateLimits"], true),
     (Type::ProviderFailing, &["ListServiceHealth", "ListTargets"], true),
@@ -47,6 +47,7 @@ const SHOWN_BY: [(Type, &[&str], bool); 15] = [
     (Type::ApprovalPending, &["ReadAccessLog"], true),
     (Type::ToolChanged, &["ReadAccessLog"], true),
     (Type::AccidentalAdministrator, &["ListAccess"], false),
+    (Type::SelectorUnmatched, &["ListAccess"], true),
 ];
 
 /// What a caller may see.

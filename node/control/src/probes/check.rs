@@ -2,7 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use octelium_api::{Kind as Resource, control::CheckDependenciesResponse, validate};
+use octelium_api::{
+    Kind as Resource,
+    control::{CheckDependenciesResponse, DependencyCheck, DependencyFault},
+    validate,
+};
+use octelium_consensus::spawn::spawn_blocking;
 use tokio::{sync::SemaphorePermit, time::timeout};
 use tonic::Code;
 
@@ -11,13 +16,21 @@ use super::{
     dependency::{self, Dependencies, Target},
     own,
 };
-use crate::{Control, Inner, change::rejection::Rejection, reports::scope::Scope};
+use crate::{
+    Control, Inner,
+    change::{
+        plan::{Actor, selectors::StoredFault},
+        rejection::Rejection,
+    },
+    reports::scope::Scope,
+};
 
 const TURN_WITHIN: Duration = Duration::from_secs(40);
 
 /// It needs no leader, since people want it most before they restart a troubled cluster.
 pub(crate) async fn check(
     inner: &Arc<Inner>,
+    actor: Actor,
     scope: &Scope,
     cursor: &str,
 ) -> Result<CheckDependenciesResponse, Rejection> {
@@ -34,7 +47,29 @@ pub(crate) async fn check(
     let (mut checks, (shared, next)) =
         tokio::join!(of_nodes, dependency::probe_page(&control, all, cursor, Mode::Asked));
     checks.extend(shared);
+    // After the probes, which tell what tools there are.
+    if next.is_empty() {
+        checks.extend(check_rules(inner.clone(), actor).await?);
+    }
     Ok(CheckDependenciesResponse { checks, next })
+}
+
+/// Lists the stored rules and selectors that don't bind what they seem to.
+async fn check_rules(inner: Arc<Inner>, actor: Actor) -> Result<Vec<DependencyCheck>, Rejection> {
+    let search = move || {
+        let plan = inner.store.plan_over(Arc::new(inner.store.state().without_counts()), &actor);
+        plan.stored_faults(&inner.store.views.routes.load_full())
+    };
+    let found =
+        spawn_blocking(search).await.map_err(|_| Rejection::new(Code::Internal, "the check of rules has failed"))?;
+
+    let check = |StoredFault { subject, text, is_unmatched }| {
+        let (problem, remedy) = text.rsplit_once("; ").unwrap_or((&text, "correct it, or remove it"));
+        let fault =
+            DependencyFault { problem: problem.to_owned(), remedy: remedy.to_owned(), is_warning: !is_unmatched };
+        DependencyCheck { kind: "rule".to_owned(), name: subject, fault: Some(fault) }
+    };
+    Ok(found.into_iter().map(check).collect())
 }
 
 pub(crate) async fn take_turn<'i>(inner: &'i Inner, scope: &Scope) -> Result<SemaphorePermit<'i>, Rejection> {

@@ -223,7 +223,9 @@ fn add_service(inner: &Inner, routes: &Arc<Routes>, route: &Arc<Route>, all: &mu
                 add(Kind::McpServer, &server.name, hash, false, Target::Skipped(reason));
             } else {
                 let target = at_worker(Upstream::McpServer(servers.clone(), server.clone()));
-                add(Kind::McpServer, &server.name, hash, has_free_login(server), target);
+                // Without a credential there is no log-in to probe, but a selector needs the server's list.
+                let is_free = has_free_login(server) || route.reads.tools && server.config.auth.is_none();
+                add(Kind::McpServer, &server.name, hash, is_free, target);
             }
         }
     }

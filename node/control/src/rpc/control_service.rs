@@ -464,8 +464,9 @@ serve!(impl ControlService for ControlApi {
         &self,
         request: Request<api::CheckDependenciesRequest>,
     ) -> Result<Response<api::CheckDependenciesResponse>, Status> {
-        let scope = scope::of(&actor(&request, SERVICE, "CheckDependencies")?, Role::Owner);
-        Ok(Response::new(probes::check(&self.0, &scope, &request.get_ref().cursor).await?))
+        let actor = actor(&request, SERVICE, "CheckDependencies")?;
+        let scope = scope::of(&actor, Role::Owner);
+        Ok(Response::new(probes::check(&self.0, actor, &scope, &request.get_ref().cursor).await?))
     }
 
     async fn check_records(

@@ -8,7 +8,7 @@ use std::{
 use octelium_api::{Kind, Object, name, suggest};
 use regex::Regex;
 
-use super::{Plan, Step, Warnings, allow::SUGGESTIONS_MAX, search::rows_with_rules, traps::literals};
+use super::{Plan, Step, Warnings, allow::SUGGESTIONS_MAX, closed, search::rows_with_rules};
 use crate::change::rules;
 
 /// What the policies that are written in one resource do with marks.
@@ -28,6 +28,7 @@ impl Marks {
         });
 
         let mut marks = Self::default();
+        marks.read.extend(closed::marks_of(object).into_iter().map(str::to_owned));
         for (_, policy) in rules::policies(object).iter().filter(|(_, policy)| !policy.is_disabled) {
             let set =
                 rules::allowing(policy).map(|(_, rule)| &rule.mark).chain(policy.require.iter().map(|it| &it.mark));
@@ -94,4 +95,11 @@ fn hint(mark: &str, set: &BTreeSet<String>) -> String {
         Some(meant) => format!("; did you mean `{meant}`?"),
         None => suggest::did_you_mean(mark, set.iter().map(String::as_str)),
     }
+}
+
+/// The texts in quotes within what `pattern` matches.
+fn literals<'t>(pattern: &Regex, text: &'t str) -> Vec<&'t str> {
+    // A literal that is joined with more is only a part of a name.
+    let whole = pattern.find_iter(text).filter(|found| !text[found.end()..].trim_start().starts_with('+'));
+    whole.flat_map(|found| found.as_str().split(['"', '\'']).skip(1).step_by(2)).collect()
 }

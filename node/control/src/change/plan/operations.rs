@@ -30,7 +30,7 @@ impl Plan {
         let apis = LazyCell::new(|| {
             self.services_concerned().into_iter().filter(|service| config_of(service).is_some()).collect::<Vec<_>>()
         });
-        let mut documents = Documents { plan: self, sealing, names: HashMap::new(), bytes: 0 };
+        let mut documents = Documents::new(self, sealing);
         let mut checked = HashSet::new();
         for put in self.changed_documents().filter(|put| put.by_hand && !self.is_restore) {
             let object = &put.object;
@@ -110,7 +110,7 @@ fn configs_for<'a>(holder: &'a Object, apis: &[&'a Object]) -> BTreeSet<&'a str>
 }
 
 /// The documents as they will be, each read when it is first needed.
-struct Documents<'a> {
+pub(super) struct Documents<'a> {
     plan: &'a Plan,
     sealing: &'a SealingKey,
     /// `None` for one that wasn't read.
@@ -118,7 +118,17 @@ struct Documents<'a> {
     bytes: usize,
 }
 
-impl Documents<'_> {
+impl<'a> Documents<'a> {
+    pub fn new(plan: &'a Plan, sealing: &'a SealingKey) -> Self {
+        Self { plan, sealing, names: HashMap::new(), bytes: 0 }
+    }
+
+    /// `None` if the Service has no document, or that wasn't read.
+    pub fn operations_of(&mut self, service: &Object) -> Option<Vec<String>> {
+        let names = self.names_of(config_of(service)?)?.iter();
+        Some(names.filter(|(field, _)| *field == "operation").map(|(_, id)| id.clone()).collect())
+    }
+
     fn idle_exceptions(&mut self, service: &Object) -> Vec<String> {
         let Some(block) = block_of(service) else { return Vec::new() };
         let ids = block.exceptions.iter().map(|exception| exception.operation.as_str());
@@ -130,11 +140,15 @@ impl Documents<'_> {
     }
 
     fn has(&mut self, config: &str, name: &Name) -> bool {
+        self.names_of(config).is_none_or(|all| all.contains(name))
+    }
+
+    fn names_of(&mut self, config: &str) -> Option<&HashSet<Name>> {
         if !self.names.contains_key(config) {
             let names = if self.bytes < READ_BYTES_MAX { self.read(config) } else { None };
             self.names.insert(config.to_owned(), names);
         }
-        self.names[config].as_ref().is_none_or(|all| all.contains(name))
+        self.names[config].as_ref()
     }
 
     fn read(&mut self, config: &str) -> Option<HashSet<Name>> {

@@ -123,6 +123,9 @@ impl Plan {
         self.check_prices(sealing);
         let of_documents = self.check_configs(sealing);
         self.checked()?;
+        // Only now is each Service known to compile.
+        self.check_selectors(sealing, &mut of_names);
+        self.checked()?;
         self.expect_rollouts(sealing);
         self.assign_ledger_uids();
         self.reset_plugins_of_deleted_teams();
@@ -144,6 +147,7 @@ impl Plan {
         self.warn_of_exchanges(&mut of_names);
         self.warn_of_traps(&mut of_names);
         self.warn_of_marks(&mut of_names);
+        self.warn_of_closed_providers(&mut of_names);
         self.warn_of_model_names(&mut of_names);
         let switch = self.switch();
         let with_roles = self.sources_of_roles();

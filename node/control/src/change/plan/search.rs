@@ -87,7 +87,7 @@ pub(super) fn is_indexed(kind: Kind) -> bool {
 }
 
 /// Those in which rules are written, and perhaps more.
-pub(super) fn rows_with_rules(state: &State, kind: Kind) -> Vec<Row> {
+pub fn rows_with_rules(state: &State, kind: Kind) -> Vec<Row> {
     if is_indexed(kind) {
         state.rows_with_term(kind, Term::InlinePolicies).collect()
     } else {

@@ -1,23 +1,19 @@
 //! Warns of what reads as a restriction but admits callers, or restricts nothing. Each trap is named once, by the change that makes it.
 
+pub(super) mod marks;
 mod paths;
 
 use std::{
     collections::{HashMap, HashSet},
     iter,
-    sync::LazyLock,
 };
 
 use octelium_api::{
-    Kind, Object, a2a,
-    core::{
-        policy::{Spec, spec::Rule},
-        service::{self, spec::Mode},
-    },
+    Kind, Object,
+    core::policy::{Spec, spec::Rule},
     edition::HTTP_READ_ONLY,
-    llm, long_form, mcp, name, openapi, require, suggest,
+    name,
 };
-use regex::Regex;
 
 use super::{Plan, Put, Warnings};
 use crate::change::rules;
@@ -74,7 +70,7 @@ impl Plan {
         found
     }
 
-    fn traps(&self, object: &Object, moment: Moment) -> Vec<String> {
+    pub(super) fn traps(&self, object: &Object, moment: Moment) -> Vec<String> {
         if self.only_narrows(object) {
             let warning = |policy| {
                 format!(
@@ -103,7 +99,7 @@ impl Plan {
         if has_read_only(object) && !self.edition().read_only_admits_nobody() {
             found.push(read_only_trap(object.kind()));
         }
-        found.extend(service.into_iter().flat_map(|spec| [idle_requirements(spec), paths::detours(spec)].concat()));
+        found.extend(service.into_iter().flat_map(|spec| [marks::refusals(spec), paths::detours(spec)].concat()));
         found
     }
 
@@ -148,7 +144,7 @@ impl Plan {
 }
 
 /// With their parents.
-fn attached_names(object: &Object) -> impl Iterator<Item = &str> {
+pub(super) fn attached_names(object: &Object) -> impl Iterator<Item = &str> {
     object
         .attached_policies()
         .iter()
@@ -169,51 +165,4 @@ fn read_only_trap(holder: Kind) -> String {
     format!(
         "spec.authorization.policies: `{HTTP_READ_ONLY}` lets {effect}; `require: [{{readOnly: true}}]` only restricts"
     )
-}
-
-/// The texts in quotes within what `pattern` matches.
-pub(super) fn literals<'t>(pattern: &Regex, text: &'t str) -> Vec<&'t str> {
-    // A literal that is joined with more is only a part of a name.
-    let whole = pattern.find_iter(text).filter(|found| !text[found.end()..].trim_start().starts_with('+'));
-    whole.flat_map(|found| found.as_str().split(['"', '\'']).skip(1).step_by(2)).collect()
-}
-
-/// Warnings about each `when` that asks for a kind of request or an MCP server which the Service doesn't have.
-fn idle_requirements(spec: &service::Spec) -> Vec<String> {
-    static SERVERS: LazyLock<Regex> = LazyLock::new(|| {
-        let name = r#"["'][^"'\\]+["']"#;
-        let field = r"ctx\.request\.mcp\.server";
-        Regex::new(&format!(r"{field}\s*(?:[=!]=\s*{name}|in\s*\[(?:\s*{name}\s*,?)+)|{name}\s*[=!]=\s*{field}"))
-            .expect("it is valid")
-    });
-    if require::fields(spec).next().is_none() {
-        return Vec::new();
-    }
-    let protocols = [
-        ("ctx.request.mcp", mcp::is_served(spec)),
-        ("ctx.request.llm", llm::is_served(spec)),
-        ("ctx.request.a2a", a2a::is_served(spec)),
-        ("ctx.request.openapi", openapi::block(spec).is_some()),
-        ("ctx.request.grpc", long_form::mode(spec) == Mode::Grpc),
-    ];
-    let long = long_form::expanded(spec);
-    let blocks = octelium_api::config::all(&long).filter_map(|(_, config)| mcp::block(config));
-    let servers: Vec<_> = blocks.flat_map(|block| &block.servers).map(mcp::server_name).collect();
-
-    let mut found = Vec::new();
-    for field in require::fields(spec) {
-        for (index, requirement) in field.requirements.iter().enumerate() {
-            let path = format!("{}.require[{index}].when", field.owner);
-            for (part, _) in protocols.iter().filter(|(part, is_served)| !is_served && requirement.when.contains(part))
-            {
-                found.push(format!("{path}: no request to this Service has `{part}`"));
-            }
-            let mut named = literals(&SERVERS, &requirement.when).into_iter().filter(|_| mcp::is_served(spec));
-            if let Some(server) = named.find(|server| !servers.contains(server)) {
-                let hint = suggest::did_you_mean(server, servers.iter().copied());
-                found.push(format!("{path}: `mcp.servers` has no `{server}`{hint}"));
-            }
-        }
-    }
-    found
 }

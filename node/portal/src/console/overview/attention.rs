@@ -23,7 +23,7 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListEvents");
 
 /// What the events of each type are about.
-pub const TYPES: [(Type, &str); 17] = [
+pub const TYPES: [(Type, &str); 18] = [
     (Type::BudgetWarning, "Budgets near their limit"),
     (Type::BudgetSpent, "Spent budgets"),
     (Type::ProviderFailing, "Failing providers"),
@@ -40,6 +40,7 @@ pub const TYPES: [(Type, &str); 17] = [
     (Type::CapacityLow, "Limits that are nearly reached"),
     (Type::ApprovalPending, "Pending approvals"),
     (Type::ToolChanged, "Changed tools"),
+    (Type::SelectorUnmatched, "Selectors of what is gone"),
     (Type::AccidentalAdministrator, "Accidental administrators"),
 ];
 /// Of each type. One more item counts the rest.
