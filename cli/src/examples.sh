@@ -38,6 +38,9 @@ octeliumctl create provider anthropic --secret-file anthropic.key
 # Your own server, with US dollars for a million input and output tokens
 octeliumctl create provider local --url http://localhost:8001 --price 0.25/2
 octeliumctl create model fast --target openai/gpt-5-mini --fallback anthropic/claude-haiku-4-5
+octeliumctl create requirement ask-first --service orders --path /refunds --method POST --approver ops
+octeliumctl create guard no-keys --service ai --model fast --block secrets --redact credit-card
+octeliumctl create ratelimit slow-down --service ai --model fast --rate 10/minute
 # For a program that may call one model
 octeliumctl create key ci --model fast --budget 20/day --expire-in 90d
 # For a program that may call one Service
@@ -58,6 +61,9 @@ octeliumctl set service packages egress+=docs.example.org
 octeliumctl set service orders metadata.labels.team=shop
 octeliumctl set route /admin --service site --rate-limit 10/minute
 octeliumctl set server github --service agents --tool 'get_*'
+octeliumctl set requirement ask-first --service orders --method POST,DELETE
+octeliumctl set guard no-keys --service ai --responses
+octeliumctl set ratelimit slow-down --service ai --rate 20/minute
 octeliumctl set provider openai --secret-file openai.key
 octeliumctl set model fast fallback+=local/llama
 octeliumctl set budget developers total=3000/month
@@ -79,6 +85,9 @@ octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true
 octeliumctl unset route /admin --service site rate-limit
 octeliumctl delete route /admin --service site
 octeliumctl delete server github --service agents
+octeliumctl delete requirement ask-first --service orders
+octeliumctl delete guard no-keys --service ai
+octeliumctl delete ratelimit slow-down --service ai
 octeliumctl unset service site spec.routes
 octeliumctl edit service wiki
 octeliumctl explain service.spec.allow

@@ -24,6 +24,14 @@ const ADVICE: &[(&[&str], &str)] = &[
         &["provider", "providers"],
         "a provider is part of a Service: `get providers` names it, and `set provider NAME` changes it",
     ),
+    (
+        &["requirement", "requirements"],
+        "a requirement is part of a Service: `describe service NAME` shows it, and `set requirement NAME` changes it",
+    ),
+    (
+        &["guard", "guards"],
+        "a guard is part of a Service: `describe service NAME` shows it, and `set guard NAME` changes it",
+    ),
     (&["usage"], "usage is a record, which `get usage` shows; `reset budget --help` says how to allow more"),
     (
         &["price", "prices"],
@@ -51,7 +59,7 @@ const ADVICE: &[(&[&str], &str)] = &[
     ),
     (
         &["ratelimit", "ratelimits", "rate-limit", "rate-limits"],
-        "`set service NAME --rate-limit` sets one; for their counters, see `get ratelimits` and `reset ratelimits --help`",
+        "`set service NAME --rate-limit` and `create ratelimit` set one; for their counters, see `get ratelimits` and `reset ratelimits --help`",
     ),
     (
         &["cache", "caches"],

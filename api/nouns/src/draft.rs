@@ -97,7 +97,7 @@ impl Draft {
     pub fn open_part(noun: &'static Noun, service: &Object, name: &str) -> Result<Self, Error> {
         let draft = Self::open(noun, service);
         let names = noun.names_in(&draft.manifest);
-        let Some(index) = names.iter().position(|known| known == name) else {
+        let Some(index) = names.iter().position(|known| known == name && !name.is_empty()) else {
             let hint = did_you_mean(name, names.iter().map(String::as_str));
             let message = format!("Service `{}` has no {} `{name}`{hint}", service.name(), noun.title);
             return Err(Error::new(Cause::Missing, "", message));
@@ -340,6 +340,14 @@ impl Draft {
 
     pub(crate) fn changes_any(&self, fields: &[&str]) -> bool {
         fields.iter().any(|field| self.input.changes(field))
+    }
+
+    /// Fails for an item that makes no sense without a stored Service.
+    pub(crate) fn require_service(&self) -> Result<(), Error> {
+        match self.stored {
+            Some(_) => Ok(()),
+            None => Err(Error::new(Cause::Missing, "", format!("there is no Service `{}`", self.resource_name()))),
+        }
     }
 
     /// Fails unless the field `secret` has a value. The command line then asks for one.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// The blocks that mean something even when they are empty.
-const KEPT: [&str; 7] = ["spec", "metadata", "allow", "team", "oidc", "github", "a2a"];
+const KEPT: [&str; 8] = ["spec", "metadata", "allow", "approval", "team", "oidc", "github", "a2a"];
 
 /// Null if it is missing.
 pub fn get<'v>(root: &'v Value, path: &str) -> &'v Value {

@@ -17,9 +17,12 @@ mod model;
 mod notifier;
 mod outcome;
 mod people;
+mod plugin;
 mod policy;
 mod provider;
+mod requirement;
 mod route;
+mod selector;
 mod server;
 mod service;
 mod upstream_auth;
@@ -42,8 +45,10 @@ pub use self::{
     notifier::NOTIFIER,
     outcome::{Cause, Error, Outcome, Warning, Write},
     people::{GROUP, NAMESPACE, TEAM, USER},
+    plugin::{GUARD, RATE_LIMIT},
     policy::POLICY,
     provider::PROVIDER,
+    requirement::REQUIREMENT,
     route::ROUTE,
     server::SERVER,
     service::SERVICE,
@@ -56,6 +61,9 @@ pub static ALL: &[&Noun] = &[
     &SERVER,
     &PROVIDER,
     &MODEL,
+    &REQUIREMENT,
+    &GUARD,
+    &RATE_LIMIT,
     &KEY,
     &BUDGET,
     &USER,

@@ -13,7 +13,7 @@ pub static PROVIDER: Noun = Noun {
     part: Some(Part { list, name: name_of, removed }),
     start,
     finish,
-    ..Noun::new("provider", "provider", Kind::Service, &[&FIELDS, &allow::OF_PART])
+    ..Noun::new("provider", "provider", Kind::Service, &[&FIELDS, &[crate::requirement::NOT_AFTER], &allow::OF_PART])
 };
 
 const FIELDS: [Field; 7] = [

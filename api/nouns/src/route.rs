@@ -3,7 +3,7 @@
 use octelium_api::Kind;
 use serde_json::{Value, json};
 
-use crate::{Cause, Draft, Error, Field, Noun, Part, allow, json, service};
+use crate::{Draft, Error, Field, Noun, Part, allow, json, service};
 
 const LIST: &str = "spec.routes";
 
@@ -42,9 +42,7 @@ fn path(route: &Value) -> String {
 }
 
 fn start(draft: &mut Draft) -> Result<(), Error> {
-    if draft.stored.is_none() {
-        return Err(Error::new(Cause::Missing, "", format!("there is no Service `{}`", draft.resource_name())));
-    }
+    draft.require_service()?;
     draft.put("path", json!(draft.name));
     Ok(())
 }

@@ -83,8 +83,9 @@ const DESTINATION: [Field; 6] = [
     .writes(server::write_all),
 ];
 
-const OPTIONS: [Field; 5] = [
+const OPTIONS: [Field; 6] = [
     RATE_LIMIT.at("spec.rateLimit"),
+    crate::requirement::MARKS,
     POLICIES,
     Field::new("hostname", "Own host names", "HOSTNAME", "Also serve this host name of your own")
         .at("spec.hostnames")

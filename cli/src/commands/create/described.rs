@@ -26,7 +26,7 @@ struct Help {
     after: &'static str,
 }
 
-const HELP: [Help; 13] = [
+const HELP: [Help; 16] = [
     Help {
         noun: "service",
         about: "Publish an API, a web application or MCP servers, or allow hosts for sandboxes",
@@ -59,6 +59,24 @@ const HELP: [Help; 13] = [
         name: "The name that callers ask for",
         after: "Add the providers first, with `octeliumctl create provider`. With any of the --allow flags, only those callers \
                 may use the model. Otherwise the Service's callers may, and the keys of `octeliumctl create key --model`.",
+    },
+    Help {
+        noun: "requirement",
+        about: "Ask for an approval, set a mark or deny writes, for some of a Service's requests",
+        name: "The name of the requirement",
+        after: "It binds whoever may use the Service, and admits nobody. Without a flag that selects requests, it binds all.",
+    },
+    Help {
+        noun: "guard",
+        about: "Keep secrets and personal data from a Service's models or tools",
+        name: "The name of the guard, which refused callers are told",
+        after: "Without --model or --tool, it inspects all calls.",
+    },
+    Help {
+        noun: "ratelimit",
+        about: "Limit how often each User sends some of a Service's requests",
+        name: "The name of the rate limit",
+        after: "All the selected requests count together, over all nodes.",
     },
     Help {
         noun: "budget",
@@ -185,6 +203,9 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
                     noun.is_part().then(|| format!("{title} `{name}` added to Service `{resource}`")),
                 )?;
                 fields::warn(&outcome);
+                if matches!(noun.name, "requirement" | "guard" | "ratelimit") {
+                    return Ok(());
+                }
                 return Box::pin(next_steps(cluster, arguments, outcome.own())).await;
             }
         }

@@ -1,4 +1,4 @@
-//! The nouns that are items of a Service: routes, servers, providers and models.
+//! The nouns that are items of a Service, such as routes, providers and requirements.
 
 use clap::builder::NonEmptyStringValueParser;
 use octelium_api::{Kind, Object, name};
@@ -14,8 +14,8 @@ use crate::{
 /// `--service`
 #[derive(Debug, Default, clap::Args)]
 pub struct Holder {
-    /// The Service of a route, server, provider or model. Default for the last two: the only one with models outside teams, or
-    /// else `ai`. `create` makes a missing one, except for a route
+    /// The Service that has it. Default for a provider or model: the only one with models outside teams, or else `ai`. `create`
+    /// makes a missing one for a server, provider or model
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     pub service: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! What `delete` removes besides resources.
 
-use octelium_nouns::{MODEL, PROVIDER, ROUTE, SERVER};
+use octelium_nouns::{GUARD, MODEL, PROVIDER, RATE_LIMIT, REQUIREMENT, ROUTE, SERVER};
 
 use crate::{
     commands::{
@@ -31,6 +31,15 @@ pub enum Noun {
     /// Remove a provider from its Service, with the wildcards that it alone serves
     #[command(alias = "providers")]
     Provider(part::DeleteArguments),
+    /// Remove a named requirement from its Service
+    #[command(alias = "requirements")]
+    Requirement(part::DeleteArguments),
+    /// Remove a guard from its Service
+    #[command(alias = "guards")]
+    Guard(part::DeleteArguments),
+    /// Remove a named rate limit from its Service
+    #[command(name = "ratelimit", alias = "ratelimits")]
+    RateLimit(part::DeleteArguments),
     /// Remove a Service's cached responses on all nodes, or those that match every flag
     #[command(alias = "caches")]
     Cache(cache::Delete),
@@ -64,6 +73,9 @@ pub(crate) async fn run(cluster: &mut Cluster, noun: &Noun) -> anyhow::Result<()
         Noun::Server(arguments) => Box::pin(part::delete(cluster, &SERVER, arguments)).await,
         Noun::Model(arguments) => Box::pin(part::delete(cluster, &MODEL, arguments)).await,
         Noun::Provider(arguments) => Box::pin(part::delete(cluster, &PROVIDER, arguments)).await,
+        Noun::Requirement(arguments) => Box::pin(part::delete(cluster, &REQUIREMENT, arguments)).await,
+        Noun::Guard(arguments) => Box::pin(part::delete(cluster, &GUARD, arguments)).await,
+        Noun::RateLimit(arguments) => Box::pin(part::delete(cluster, &RATE_LIMIT, arguments)).await,
         Noun::Cache(arguments) => Box::pin(cache::delete(cluster, arguments)).await,
         Noun::Connections(arguments) => Box::pin(connection::delete(cluster, arguments)).await,
         Noun::Content(arguments) => Box::pin(content::delete(cluster, arguments)).await,

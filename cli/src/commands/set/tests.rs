@@ -13,7 +13,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "service",
         "upstream=http://a",
         "upstream=http://b,http://c route=/x=http://b,/x=http://c open-route=/hook web=true mcp=true a2a=true \
-      secret=token rate-limit=1/second policy=p hostname=a.test openapi=doc",
+      secret=token rate-limit=1/second policy=p hostname=a.test openapi=doc mark=a,b",
     ),
     ("service", "upstream=http://a secret=token", "secret-header=X-Key secret-user=ann"),
     ("service", "upstream=http://a a2a=true", "a2a-endpoint=/rpc a2a-card=/card.json"),
@@ -25,9 +25,17 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "provider",
         "type=vllm",
-        "type=ollama url=http://b secret=key model=llama-* price=1/2 targets-only=true record-content=true",
+        "type=ollama url=http://b secret=key model=llama-* price=1/2 targets-only=true record-content=true not-after=a,b",
     ),
     ("model", "target=vllm/a", "target=vllm/a,vllm/b fallback=vllm/c,vllm/d price=0.25/2"),
+    (
+        "requirement",
+        "mark=a",
+        "approval=true mark=b read-only=true writes=true marked=a,b model=a,b* tool=t operation=o host=a.test path=/a method=PUT",
+    ),
+    ("requirement", "approval=true", "approver=g"),
+    ("guard", "block=secrets", "block=secrets,email redact=credit-card,us-ssn responses=true model=a tool=t"),
+    ("ratelimit", "rate=1/second", "rate=20/5minutes model=a tool=t operation=o host=a.test path=/a method=PUT"),
     (
         "key",
         "service=ai expire-at=1970-02-01",
@@ -140,8 +148,8 @@ fn every_field_is_set_read_and_removed() {
     for (name, least, more) in CASES {
         let noun = Noun::named(name).unwrap();
         let holder = match *name {
-            "route" => Some(service(json!({ "upstream": "http://a" }))),
-            "model" => {
+            "route" | "requirement" | "ratelimit" => Some(service(json!({ "upstream": "http://a" }))),
+            "model" | "guard" => {
                 Some(service(json!({ "allow": {}, "config": { "llm": { "providers": [{ "type": "VLLM" }] } } })))
             }
             _ => None,

@@ -1,4 +1,4 @@
-//! The forms of a Service's routes, models, providers and MCP servers. Each is at `?service=&name=`, and adds one without `name`.
+//! The forms of a Service's routes, models, providers, MCP servers, guards and rate limits. Each is at `?service=&name=`, and adds one without `name`.
 
 pub mod tables;
 
@@ -7,7 +7,7 @@ use octelium_api::{
     core::{Service, service::spec::Mode},
     llm, long_form, mcp, name,
 };
-use octelium_nouns::{Draft, MODEL, Noun, PROVIDER, ROUTE, SERVER};
+use octelium_nouns::{Draft, GUARD, MODEL, Noun, PROVIDER, RATE_LIMIT, ROUTE, SERVER};
 use tonic::Code;
 
 use super::{
@@ -74,6 +74,28 @@ pub(crate) async fn provider(console: &Console) -> Outcome {
 
 pub(crate) async fn server(console: &Console) -> Outcome {
     Box::pin(change(console, &SERVER)).await
+}
+
+pub(crate) async fn guard(console: &Console) -> Outcome {
+    Box::pin(plugin(console, &GUARD, tables::GUARDS.purpose)).await
+}
+
+pub(crate) async fn rate_limit(console: &Console) -> Outcome {
+    Box::pin(plugin(console, &RATE_LIMIT, tables::RATE_LIMITS.purpose)).await
+}
+
+async fn plugin(console: &Console, noun: &'static Noun, purpose: &str) -> Outcome {
+    if !console.parameter("name").is_empty() {
+        return Box::pin(change(console, noun)).await;
+    }
+    let service = console.get_to_update(Kind::Service, &console.parameter("service")).await?;
+    let lead = format!(
+        "{purpose} It applies to all requests to `{}`, unless you select some.",
+        words::service(service.name())
+    );
+    let mut form = Form::new(console, &format!("Add a {}", noun.title), "Add", &lead);
+    let name = form.add(Field::text("name", "Name").required().hint("Refused callers are told it."));
+    Box::pin(add(form, noun, &service, &name, vec![("Done", edit::home(&service))])).await
 }
 
 /// Whether it is a Service that passes HTTP on, and serves neither models nor tools.
@@ -146,7 +168,8 @@ async fn change(console: &Console, noun: &'static Noun) -> Outcome {
         return Box::pin(remove::part(console, format!("{title} of {short}"), draft, &service)).await;
     }
 
-    let lead = format!("It belongs to `{short}`. If you name callers here, it refuses all others.");
+    let about_callers = noun.field("allow-group").map_or("", |_| " If you name callers here, it refuses all others.");
+    let lead = format!("It belongs to `{short}`.{about_callers}");
     let mut form = Form::new(console, &format!("Edit the {title}"), "Save", &lead);
     form.back = edit::home(&service);
     form.editor = editor::link(Kind::Service, service.name());

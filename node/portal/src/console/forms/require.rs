@@ -5,10 +5,14 @@ use octelium_api::{
     core::{
         Requirement, Service,
         policy::spec::rule::Approval,
-        service::{Spec, spec::PathRoute},
+        service::{
+            Spec,
+            spec::{Mode, PathRoute},
+        },
     },
-    long_form, portable, require,
+    llm, long_form, mcp, openapi, portable, require,
 };
+use octelium_nouns::REQUIREMENT;
 use octelium_tokens::browser::derive;
 use prost::Message;
 
@@ -33,8 +37,19 @@ const KINDS: [(&str, &str); 5] = [
     ("approval-of-writes", "A person must approve each request that may change something"),
     ("mark", "Requests give their caller a mark"),
 ];
-const PATHS: Paths =
-    &[(".when", "when"), (".marked", "marked"), (".mark", "mark"), (".approval", "group"), (".require", "add")];
+const PATHS: Paths = &[
+    (".when", "when"),
+    (".models", "model"),
+    (".tools", "tool"),
+    (".operations", "operation"),
+    (".hosts", "host"),
+    (".paths", "path"),
+    (".methods", "method"),
+    (".marked", "marked"),
+    (".mark", "mark"),
+    (".approval", "group"),
+    (".require", "add"),
+];
 
 /// The page at `?name=`.
 pub(crate) async fn answer(console: &Console) -> Outcome {
@@ -46,7 +61,7 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     let (mut form, version) = Form::editing(console, TITLE, &lead, &stored);
 
     remove_chosen(&mut form, spec);
-    let added = new_requirement(&mut form).await;
+    let added = new_requirement(&mut form, spec).await;
     access::extend(chosen_list(&mut form, spec), Vec::from_iter(added));
     remove_empty_routes(spec);
     form.update(&stored, wanted.into(), &version, PATHS);
@@ -98,7 +113,7 @@ fn remove_empty_routes(spec: &mut Spec) {
     }
 }
 
-async fn new_requirement(form: &mut Form<'_>) -> Option<Requirement> {
+async fn new_requirement(form: &mut Form<'_>, spec: &Spec) -> Option<Requirement> {
     let kind = form.add(Field::select("add", "Add a requirement", KINDS));
     let groups = access::group_names(form.console).await;
     let field = Field::text("group", "Group that approves")
@@ -107,16 +122,17 @@ async fn new_requirement(form: &mut Form<'_>) -> Option<Requirement> {
     let group = form.add(field.hint("Only for an approval. By default, the caller's own person approves."));
     let field = Field::text("mark", "Name of the mark").conditional();
     let mark = form.add(field.hint("Only for a mark, such as `private`. A team's marks end with `.TEAM`."));
-    let hint =
-        r#"In CEL, such as `ctx.request.mcp.server == "mail"`. If it can't be evaluated, the requirement applies."#;
-    let when = form.add(Field::text("when", "Only for these requests").hint(hint));
+    let selecting = selecting(form, spec);
     let field = Field::text("marked", "Only for callers with all of these marks");
     let marked = access::list(&form.add(field.hint("Separated by commas.")));
+    let hint = r#"In CEL, such as `ctx.request.ip != "10.0.0.1"`. If it can't be evaluated, the requirement applies."#;
+    let when = form.add(Field::text("when", "Only if this holds too").hint(hint));
+    let is_for_all = when.is_empty() && marked.is_empty() && selecting == Requirement::default();
 
     let writes = kind == "approval-of-writes";
     let needs_approval = writes || kind == "approval";
     for (field, is_wrong, message) in [
-        ("add", kind.is_empty() && !(when.is_empty() && marked.is_empty()), "choose what these requests must meet"),
+        ("add", kind.is_empty() && !is_for_all, "choose what these requests must meet"),
         ("group", !needs_approval && !group.is_empty(), "leave this empty, or choose an approval above"),
         ("mark", kind != "mark" && !mark.is_empty(), "leave this empty, or choose a mark above"),
         ("mark", kind == "mark" && mark.is_empty(), "fill this in"),
@@ -127,7 +143,35 @@ async fn new_requirement(form: &mut Form<'_>) -> Option<Requirement> {
     }
 
     let approval = needs_approval.then(|| Approval { group, ..Approval::default() });
-    (!kind.is_empty()).then(|| Requirement { when, marked, mark, approval, read_only: kind == "read-only", writes })
+    (!kind.is_empty()).then(|| Requirement {
+        when,
+        marked,
+        mark,
+        approval,
+        read_only: kind == "read-only",
+        writes,
+        ..selecting
+    })
+}
+
+/// A requirement with the lists of a selector. The form offers those that can select something at this Service.
+fn selecting(form: &mut Form<'_>, spec: &Spec) -> Requirement {
+    let is_application = !matches!(long_form::mode(spec), Mode::Llm | Mode::Mcp);
+    let mut list = |name: &'static str, is_offered: bool| {
+        let Some(field) = REQUIREMENT.field(name).filter(|_| is_offered) else { return Vec::new() };
+        access::list(
+            &form.add(Field::text(name, field.label).hint(&format!("{}. Separate them by commas.", field.help))),
+        )
+    };
+    Requirement {
+        models: list("model", llm::is_served(spec)),
+        tools: list("tool", mcp::is_served(spec)),
+        operations: list("operation", openapi::block(spec).is_some()),
+        hosts: list("host", !spec.egress.is_empty()),
+        paths: list("path", is_application),
+        methods: list("method", is_application),
+        ..Requirement::default()
+    }
 }
 
 /// The `require` of the route that the visitor chooses, or else the Service's.

@@ -17,6 +17,7 @@ use octelium_api::{
     llm::providers,
     long_form,
 };
+use octelium_nouns::{Draft, GUARD, Noun, RATE_LIMIT, Type};
 
 use crate::{
     console::{Console, chart::Html, forms::mcp, lists::Excerpt, text, url},
@@ -24,9 +25,11 @@ use crate::{
 };
 
 const TEXT_BYTES_MAX: usize = 300;
+/// Each row converts the whole Service once.
+const PLUGINS_MAX: usize = 32;
 
 /// What is said about the parts of one noun, and where their forms are.
-struct List {
+pub(super) struct List {
     title: &'static str,
     /// What begins the parameters of its search, and the label of that.
     search: (&'static str, &'static str),
@@ -34,7 +37,7 @@ struct List {
     add_path: &'static str,
     add_label: &'static str,
     /// Shown while there is none.
-    purpose: &'static str,
+    pub purpose: &'static str,
 }
 
 const ROUTES: List = List {
@@ -68,6 +71,23 @@ const SERVERS: List = List {
     add_path: "/console/mcp",
     add_label: "Add an MCP server",
     purpose: "",
+};
+
+pub(super) const GUARDS: List = List {
+    title: "Guards",
+    search: ("guards-", "Search guards"),
+    edit_path: "/console/guard",
+    add_path: "/console/guard",
+    add_label: "Add a guard",
+    purpose: "A guard keeps secrets and personal data from models and tools.",
+};
+pub(super) const RATE_LIMITS: List = List {
+    title: "Rate limits",
+    search: ("limits-", "Search rate limits"),
+    edit_path: "/console/rate-limit",
+    add_path: "/console/rate-limit",
+    add_label: "Add a rate limit",
+    purpose: "A rate limit counts each User's requests, such as those for one model, tool or path.",
 };
 
 #[derive(Template, Default)]
@@ -115,6 +135,9 @@ pub(crate) fn of_service(console: &Console, object: &Object, may_edit: bool) -> 
     if let Some(block) = mcp::block(object) {
         add(&SERVERS, block.servers.iter().map(|server| rows.server(server)).collect(), false);
     }
+    let has_parts = llm(object).is_some() || mcp::block(object).is_some();
+    add(&GUARDS, rows.plugins(&GUARD, object), has_parts);
+    add(&RATE_LIMITS, rows.plugins(&RATE_LIMIT, object), has_parts || takes_routes);
     Html::of(&tables)
 }
 
@@ -198,7 +221,27 @@ impl Rows<'_> {
     }
 
     fn providers(&self, block: &Llm) -> Vec<Row> {
-        block.providers.iter().map(|it| self.row(providers::name(it), &it.url, it.allow.as_ref())).collect()
+        let rows = block.providers.iter().map(|it| {
+            let closed = (!it.not_after.is_empty()).then(|| format!("closed to {}", it.not_after.join(", ")));
+            let details =
+                Vec::from_iter([Some(it.url.clone()).filter(|url| !url.is_empty()), closed].into_iter().flatten());
+            self.row(providers::name(it), &details.join("; "), it.allow.as_ref())
+        });
+        rows.collect()
+    }
+
+    /// Each with the values of its fields.
+    fn plugins(&self, noun: &'static Noun, service: &Object) -> Vec<Row> {
+        let row = |name: &String| {
+            let draft = Draft::open_part(noun, service, name).ok()?;
+            let values = noun.fields().filter_map(|field| Some((field, draft.get(field).filter(|it| !it.is_empty())?)));
+            let details = values.map(|(field, values)| match field.r#type {
+                Type::Flag => field.label.to_owned(),
+                _ => format!("{}: {}", field.label, values.join(", ")),
+            });
+            Some(self.row(name, &Vec::from_iter(details).join("; "), None))
+        };
+        noun.names(service).iter().filter(|name| !name.is_empty()).take(PLUGINS_MAX).filter_map(row).collect()
     }
 
     fn server(&self, server: &Server) -> Row {
