@@ -224,6 +224,54 @@ spec:
                               type: string
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
+                        select:
+                          description: >-
+                            True for the requests that it chooses. Only in policies and plugins. Since
+                            level 27.
+                          nullable: true
+                          properties:
+                            hosts:
+                              description: Hosts of the Service's `egress`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            methods:
+                              description: HTTP methods, like `DELETE`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            models:
+                              description: >-
+                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                with `*`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            operations:
+                              description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            paths:
+                              description: Prefixes of whole segments, like `/admin`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            tools:
+                              description: >-
+                                Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                with `*`.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     direct:

@@ -254,6 +254,54 @@ spec:
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
+                                      select:
+                                        description: >-
+                                          True for the requests that it chooses. Only in policies and plugins. Since
+                                          level 27.
+                                        nullable: true
+                                        properties:
+                                          hosts:
+                                            description: Hosts of the Service's `egress`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          methods:
+                                            description: HTTP methods, like `DELETE`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          models:
+                                            description: >-
+                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          operations:
+                                            description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          paths:
+                                            description: Prefixes of whole segments, like `/admin`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          tools:
+                                            description: >-
+                                              Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   effect:
@@ -300,6 +348,12 @@ spec:
                                         type: boolean
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  hosts:
+                                    description: Only for these hosts of `egress`, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   mark:
                                     description: >-
                                       The caller gets this mark before the request is served. A team's marks end with
@@ -312,10 +366,44 @@ spec:
                                       type: string
                                     nullable: true
                                     type: array
+                                  methods:
+                                    description: Only for these HTTP methods, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  models:
+                                    description: Only for these models, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  name:
+                                    description: A plain name, by which commands change or delete it. Since level 27.
+                                    nullable: true
+                                    type: string
+                                  operations:
+                                    description: Only for these operations, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  paths:
+                                    description: Only under these paths, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   readOnly:
                                     description: "The request is denied if it may change something. Not with `mark` or `approval`. Default: false."
                                     nullable: true
                                     type: boolean
+                                  tools:
+                                    description: Only for these MCP tools, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   when:
                                     description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                                     nullable: true
@@ -423,6 +511,54 @@ spec:
                                             description: The module itself, at most 20000 bytes.
                                             nullable: true
                                             type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      select:
+                                        description: >-
+                                          True for the requests that it chooses. Only in policies and plugins. Since
+                                          level 27.
+                                        nullable: true
+                                        properties:
+                                          hosts:
+                                            description: Hosts of the Service's `egress`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          methods:
+                                            description: HTTP methods, like `DELETE`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          models:
+                                            description: >-
+                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          operations:
+                                            description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          paths:
+                                            description: Prefixes of whole segments, like `/admin`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          tools:
+                                            description: >-
+                                              Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
@@ -1446,6 +1582,54 @@ spec:
                                       description: The module itself, at most 20000 bytes.
                                       nullable: true
                                       type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                select:
+                                  description: >-
+                                    True for the requests that it chooses. Only in policies and plugins. Since
+                                    level 27.
+                                  nullable: true
+                                  properties:
+                                    hosts:
+                                      description: Hosts of the Service's `egress`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    methods:
+                                      description: HTTP methods, like `DELETE`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    models:
+                                      description: >-
+                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    operations:
+                                      description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    paths:
+                                      description: Prefixes of whole segments, like `/admin`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    tools:
+                                      description: >-
+                                        Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
@@ -2718,6 +2902,54 @@ spec:
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
+                                      select:
+                                        description: >-
+                                          True for the requests that it chooses. Only in policies and plugins. Since
+                                          level 27.
+                                        nullable: true
+                                        properties:
+                                          hosts:
+                                            description: Hosts of the Service's `egress`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          methods:
+                                            description: HTTP methods, like `DELETE`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          models:
+                                            description: >-
+                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          operations:
+                                            description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          paths:
+                                            description: Prefixes of whole segments, like `/admin`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          tools:
+                                            description: >-
+                                              Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   config:
@@ -3027,6 +3259,54 @@ spec:
                                       description: The module itself, at most 20000 bytes.
                                       nullable: true
                                       type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                select:
+                                  description: >-
+                                    True for the requests that it chooses. Only in policies and plugins. Since
+                                    level 27.
+                                  nullable: true
+                                  properties:
+                                    hosts:
+                                      description: Hosts of the Service's `egress`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    methods:
+                                      description: HTTP methods, like `DELETE`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    models:
+                                      description: >-
+                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    operations:
+                                      description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    paths:
+                                      description: Prefixes of whole segments, like `/admin`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    tools:
+                                      description: >-
+                                        Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
@@ -4359,6 +4639,14 @@ spec:
                               description: "The name of its configuration. It serves the models `NAME/*`. Default: its type in lower case, with `-` for `_`."
                               nullable: true
                               type: string
+                            notAfter:
+                              description: >-
+                                It gets nothing from a caller who has one of these marks. At most 32. Since
+                                level 27.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
                             targetsOnly:
                               description: "It serves only the targets that name it, and not `NAME/*`. Default: false."
                               nullable: true
@@ -5011,6 +5299,54 @@ spec:
                                       description: The module itself, at most 20000 bytes.
                                       nullable: true
                                       type: string
+                                  type: object
+                                  x-kubernetes-preserve-unknown-fields: true
+                                select:
+                                  description: >-
+                                    True for the requests that it chooses. Only in policies and plugins. Since
+                                    level 27.
+                                  nullable: true
+                                  properties:
+                                    hosts:
+                                      description: Hosts of the Service's `egress`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    methods:
+                                      description: HTTP methods, like `DELETE`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    models:
+                                      description: >-
+                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    operations:
+                                      description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    paths:
+                                      description: Prefixes of whole segments, like `/admin`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
+                                    tools:
+                                      description: >-
+                                        Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                        with `*`.
+                                      items:
+                                        type: string
+                                      nullable: true
+                                      type: array
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
@@ -5748,6 +6084,14 @@ spec:
                     description: "What `dynamicConfig` chooses it by: a plain name, unique in the Service. `spec.config` is called `default`."
                     nullable: true
                     type: string
+                  notAfter:
+                    description: >-
+                      Its upstream gets nothing from a caller who has one of these marks. Only at a
+                      Service with models, and for a guard's service. At most 32. Since level 27.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
                   parent:
                     description: "Name of the configuration that this one is laid over: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
                     nullable: true
@@ -6511,6 +6855,14 @@ spec:
                           description: "What `dynamicConfig` chooses it by: a plain name, unique in the Service. `spec.config` is called `default`."
                           nullable: true
                           type: string
+                        notAfter:
+                          description: >-
+                            Its upstream gets nothing from a caller who has one of these marks. Only at a
+                            Service with models, and for a guard's service. At most 32. Since level 27.
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
                         parent:
                           description: "Name of the configuration that this one is laid over: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
                           nullable: true
@@ -6614,6 +6966,54 @@ spec:
                                   description: The module itself, at most 20000 bytes.
                                   nullable: true
                                   type: string
+                              type: object
+                              x-kubernetes-preserve-unknown-fields: true
+                            select:
+                              description: >-
+                                True for the requests that it chooses. Only in policies and plugins. Since
+                                level 27.
+                              nullable: true
+                              properties:
+                                hosts:
+                                  description: Hosts of the Service's `egress`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                methods:
+                                  description: HTTP methods, like `DELETE`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                models:
+                                  description: >-
+                                    Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                    with `*`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                operations:
+                                  description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                paths:
+                                  description: Prefixes of whole segments, like `/admin`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
+                                tools:
+                                  description: >-
+                                    Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                    with `*`.
+                                  items:
+                                    type: string
+                                  nullable: true
+                                  type: array
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
                           type: object
@@ -6796,6 +7196,12 @@ spec:
                           type: boolean
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    hosts:
+                      description: Only for these hosts of `egress`, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
                     mark:
                       description: >-
                         The caller gets this mark before the request is served. A team's marks end with
@@ -6808,10 +7214,44 @@ spec:
                         type: string
                       nullable: true
                       type: array
+                    methods:
+                      description: Only for these HTTP methods, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
+                    models:
+                      description: Only for these models, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
+                    name:
+                      description: A plain name, by which commands change or delete it. Since level 27.
+                      nullable: true
+                      type: string
+                    operations:
+                      description: Only for these operations, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
+                    paths:
+                      description: Only under these paths, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
                     readOnly:
                       description: "The request is denied if it may change something. Not with `mark` or `approval`. Default: false."
                       nullable: true
                       type: boolean
+                    tools:
+                      description: Only for these MCP tools, as in a Selector. Since level 27.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
                     when:
                       description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                       nullable: true
@@ -6920,6 +7360,12 @@ spec:
                                 type: boolean
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
+                          hosts:
+                            description: Only for these hosts of `egress`, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           mark:
                             description: >-
                               The caller gets this mark before the request is served. A team's marks end with
@@ -6932,10 +7378,44 @@ spec:
                               type: string
                             nullable: true
                             type: array
+                          methods:
+                            description: Only for these HTTP methods, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
+                          models:
+                            description: Only for these models, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
+                          name:
+                            description: A plain name, by which commands change or delete it. Since level 27.
+                            nullable: true
+                            type: string
+                          operations:
+                            description: Only for these operations, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
+                          paths:
+                            description: Only under these paths, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           readOnly:
                             description: "The request is denied if it may change something. Not with `mark` or `approval`. Default: false."
                             nullable: true
                             type: boolean
+                          tools:
+                            description: Only for these MCP tools, as in a Selector. Since level 27.
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
                           when:
                             description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                             nullable: true

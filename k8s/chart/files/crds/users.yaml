@@ -183,6 +183,54 @@ spec:
                                             type: string
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
+                                      select:
+                                        description: >-
+                                          True for the requests that it chooses. Only in policies and plugins. Since
+                                          level 27.
+                                        nullable: true
+                                        properties:
+                                          hosts:
+                                            description: Hosts of the Service's `egress`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          methods:
+                                            description: HTTP methods, like `DELETE`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          models:
+                                            description: >-
+                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          operations:
+                                            description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          paths:
+                                            description: Prefixes of whole segments, like `/admin`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          tools:
+                                            description: >-
+                                              Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
                                   effect:
@@ -229,6 +277,12 @@ spec:
                                         type: boolean
                                     type: object
                                     x-kubernetes-preserve-unknown-fields: true
+                                  hosts:
+                                    description: Only for these hosts of `egress`, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   mark:
                                     description: >-
                                       The caller gets this mark before the request is served. A team's marks end with
@@ -241,10 +295,44 @@ spec:
                                       type: string
                                     nullable: true
                                     type: array
+                                  methods:
+                                    description: Only for these HTTP methods, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  models:
+                                    description: Only for these models, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  name:
+                                    description: A plain name, by which commands change or delete it. Since level 27.
+                                    nullable: true
+                                    type: string
+                                  operations:
+                                    description: Only for these operations, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
+                                  paths:
+                                    description: Only under these paths, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   readOnly:
                                     description: "The request is denied if it may change something. Not with `mark` or `approval`. Default: false."
                                     nullable: true
                                     type: boolean
+                                  tools:
+                                    description: Only for these MCP tools, as in a Selector. Since level 27.
+                                    items:
+                                      type: string
+                                    nullable: true
+                                    type: array
                                   when:
                                     description: "For which requests, in CEL. If it fails or lacks a value, the requirement applies. Default: all."
                                     nullable: true
@@ -352,6 +440,54 @@ spec:
                                             description: The module itself, at most 20000 bytes.
                                             nullable: true
                                             type: string
+                                        type: object
+                                        x-kubernetes-preserve-unknown-fields: true
+                                      select:
+                                        description: >-
+                                          True for the requests that it chooses. Only in policies and plugins. Since
+                                          level 27.
+                                        nullable: true
+                                        properties:
+                                          hosts:
+                                            description: Hosts of the Service's `egress`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          methods:
+                                            description: HTTP methods, like `DELETE`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          models:
+                                            description: >-
+                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          operations:
+                                            description: Operations of the Service's OpenAPI document. A name may end with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          paths:
+                                            description: Prefixes of whole segments, like `/admin`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
+                                          tools:
+                                            description: >-
+                                              Names of MCP tools as clients see them, such as `mail_send`. A name may end
+                                              with `*`.
+                                            items:
+                                              type: string
+                                            nullable: true
+                                            type: array
                                         type: object
                                         x-kubernetes-preserve-unknown-fields: true
                                     type: object
