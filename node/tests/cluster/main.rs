@@ -74,11 +74,13 @@ mod lasting {
 }
 mod limits {
     mod changes;
+    mod closed_providers;
     mod editions;
     mod keys;
     mod models;
     mod records;
     mod requirements;
+    mod selectors;
     mod stored;
     mod warnings;
 }

@@ -5,11 +5,15 @@ import shlex
 import subprocess
 import sys
 import tempfile
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from unittest import mock
 
 from agent_programs import Agent, ClaudeCode, Codex, GeminiCli, Opencode
 from gateway import DOMAIN, resource, until
-from harness import GPT, SONNET, GatewayCase
+from harness import DEEPSEEK, GPT, SONNET, GatewayCase
 from scripted import TASKS, Scripted, Step, Task
 
 MODELS_URL = f"https://ai.{DOMAIN}"
@@ -114,6 +118,32 @@ class Tasks(GatewayCase):
         self.launcher = ("unshare", "--mount", "sh", "-c", script, agent.home / "etc")
         command = [*agent.prepare("fable"), "--allowedTools", "mcp__tools"]
         self.use_a_tool(self.start(agent, "other", ["--budget", "5", "--model", SONNET], command), "echo", LOAD_TOOL)
+
+    def test_claude_code_goes_on_with_a_local_model_once_it_has_read_a_marked_api(self) -> None:
+        cloud, local = (next(each for each in self.providers if each.name == name) for name in ("anthropic", "deepseek"))
+        staff = self.enterContext(tempfile.TemporaryDirectory())
+        Path(staff, "salaries").write_text("SALARY-4711")
+        server = ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=staff))
+        threading.Thread(target=self.enterContext(server).serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+
+        self.addCleanup(self.serve, [])
+        self.gateway.control("create", "model", "work", "--target", SONNET, "--fallback", DEEPSEEK)
+        self.gateway.control("create", "service", "hr", "--upstream", f"http://127.0.0.1:{server.server_port}", "--allow-user", "ann")
+        self.gateway.control("set", "service", "hr", "--mark", "private")
+        self.gateway.control("set", "provider", "anthropic", "--not-after", "private")
+
+        agent = self.install(ClaudeCode)
+        task = Task([Step("Bash", {"command": f'curl -sS -H "Authorization: Bearer $GW_KEY" https://hr.{DOMAIN}/salaries'})])
+        command = [*agent.prepare("work"), "--allowedTools", "Bash"]
+        with mock.patch.object(cloud, "respond", wraps=cloud.respond) as at_cloud:
+            self.tell(self.start(agent, "reader", ["--service", "hr"], command), task, 0)
+
+        self.assertEqual(task.provider, local.name)
+        self.assertIn("SALARY-4711", json.dumps(task.history))
+        bodies = [call.args[0].body for call in at_cloud.call_args_list]
+        self.assertTrue(any(task.prompt.encode() in body for body in bodies), "the cloud didn't serve the first call")
+        self.assertFalse(any(b"SALARY-4711" in body or b"tool_result" in body for body in bodies))
 
     def needs_approval(self, agent: Agent, command: list[str | Path], *steps: Step) -> bool:
         """Whether a new task with these steps asks for one."""

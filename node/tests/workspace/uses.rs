@@ -175,7 +175,8 @@ fn code_that_serves_a_request_knows_no_caller_at_an_anonymous_route() {
     assert_only_in(
         &["node/proxy/src/a2a", "node/proxy/src/plugins", "node/proxy/src/upstream"],
         any_of(".session() exchange.caller"),
-        "node/proxy/src/plugins/cache.rs: send
+        "node/proxy/src/a2a/marks.rs: inherit may_inherit of
+         node/proxy/src/plugins/cache.rs: send
          node/proxy/src/upstream/error_pages.rs: fetch
          node/proxy/src/upstream/forward/destinations.rs: destinations
          node/proxy/src/upstream/mirrors.rs: start_all",
@@ -204,11 +205,13 @@ fn the_planner_reads_a_whole_kind_only_where_a_restore_can_afford_it() {
         any_of(".list( .scan( .rows(kind .rows(Kind state.names("),
         "node/control/src/change/plan.rs: list
          node/control/src/change/plan/allow.rs: suggestion similar_service
+         node/control/src/change/plan/closed.rs: gaps
          node/control/src/change/plan/guard.rs: check_payer
          node/control/src/change/plan/model_names.rs: model_names
          node/control/src/change/plan/notifiers.rs: warn_of_signing_secrets
          node/control/src/change/plan/people.rs: check_portal
          node/control/src/change/plan/search.rs: rows_with_rules rows
+         node/control/src/change/plan/selectors.rs: may_search_all_services names stored_faults
          node/control/src/change/plan/shares.rs: escaping_key
          node/control/src/change/plan/switch.rs: losses new_meanings
          node/control/src/change/plan/teams.rs: services_concerned check_teams

@@ -26,3 +26,6 @@ sed 's/setsMarks: .private./setsMarks: [secret]/' marks-test.yaml >wrong.yaml
 # A program that is added later is bound too, and has no person to approve.
 octeliumctl create key bot --service tools --expire-in 1d >/dev/null
 [[ $(octeliumctl why --key bot --mark untrusted --mark private tools --tool mail_send) == DENIED*"asks for approval"* ]]
+
+# before: create service hr
+echo sk-dummy >openai.key

@@ -115,6 +115,8 @@ async fn each_noun_has_its_fields_and_is_saved_unchanged(api: &Api, admin: &Brow
         ("server", "/mcp/edit?service=tools&name=files"),
         ("provider", "/provider/edit?service=ai&name=vllm"),
         ("model", "/model?service=ai&name=fast"),
+        ("guard", "/guard?service=ai&name=mail"),
+        ("ratelimit", "/rate-limit?service=ai&name=slow"),
         ("key", KEY),
         ("budget", "/spending/edit?kind=Budget&name=ci"),
         ("user", "/people/edit?kind=User&name=ann"),
@@ -125,7 +127,9 @@ async fn each_noun_has_its_fields_and_is_saved_unchanged(api: &Api, admin: &Brow
         ("credential", "/people/edit?kind=Credential&name=login"),
         ("notifier", "/notifications/edit?kind=Notifier&name=alerts"),
     ];
-    assert_eq!(forms.len() + 1, octelium_nouns::ALL.len(), "only single sign-on has a form of its own");
+    assert_eq!(forms.len() + 2, octelium_nouns::ALL.len(), "single sign-on and requirements have forms of their own");
+    expect(&send(admin, "/guard?service=ai", &[("name", "mail"), ("block", "email")]).await, 200, "name: mail");
+    expect(&send(admin, "/rate-limit?service=ai", &[("name", "slow"), ("rate", "9/day")]).await, 200, "name: slow");
 
     let before = api.versions().await;
     for (noun, path) in forms {

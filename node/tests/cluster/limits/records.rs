@@ -50,7 +50,7 @@ async fn explained(cluster: &Cluster, call: Call, texts: &[&str]) -> String {
     whole
 }
 
-async fn send(browser: &Browser, path: &str, fields: &[(&str, &str)], status: u16) -> Page {
+pub async fn send(browser: &Browser, path: &str, fields: &[(&str, &str)], status: u16) -> Page {
     let form = visit(browser, path).await;
     let page = browser.submit(&form, form.url.path(), fields).await;
     assert_eq!(page.status, status, "{page:?}");

@@ -2,6 +2,7 @@
 //!
 //! `HISTORY_SEEDS=0..1000` chooses the seeds. A seed gives the same history in any range.
 
+mod duties;
 mod limits;
 mod model;
 mod properties;

@@ -17,7 +17,7 @@ use crate::{
     support::{
         cluster::Cluster,
         http::{get, post},
-        llm::{Gateway, exchange::Exchange, person, with},
+        llm::{Gateway, ask::chat, exchange::Exchange, person, with},
         manifest::{at, inline, only, resource, rule, service},
         mcp::{self, Client, LEGACY, MODERN, notified, result},
         until,
@@ -304,6 +304,44 @@ async fn a_lagging_node_misses_no_mark_and_only_requests_about_marks_need_the_le
         let request = post(&name(number), "/", "").token(&task.token);
         assert_eq!(Exchange::open(cluster.behind, request).await.finish().await.code(), *code, "{spec}");
     }
+}
+
+#[tokio::test]
+async fn a_closed_provider_gets_nothing_from_a_node_that_lags_or_has_no_quorum() {
+    let mut cluster =
+        Lagging::join(Gateway::with(&["--cluster-listen", "127.0.0.1:0", "--view-age-max", "10m"], &[]).await).await;
+    let cloud = Upstream::ok().await;
+    let providers = json!([
+        { "type": "VLLM", "name": "cloud", "url": cloud.url(), "notAfter": ["untrusted"] },
+        { "type": "VLLM", "name": "local", "url": cluster.upstream.url() },
+    ]);
+    let targets = json!([{ "config": "cloud", "model": "large" }, { "config": "local", "model": "small" }]);
+    let llm = json!({ "providers": providers, "models": [{ "name": "work", "targets": targets }] });
+    let spec = json!({ "allow": { "users": ["ann"] }, "config": { "llm": llm } });
+    cluster.gateway.apply(&[resource("Service", "ai", spec)]).await;
+
+    let Gateway { api, ann, nodes, .. } = &cluster.gateway;
+    let reader = api.task(ann, json!({})).await;
+    let unmarked = api.task(ann, json!({})).await;
+    for task in [&reader, &unmarked] {
+        until("the task at both nodes", async || cluster.seems_unmarked(&task.token).await.then_some(())).await;
+    }
+    let behind = cluster.behind;
+    let ask = async |model: &str, token: &str| Exchange::open(behind, chat(model).call(token)).await;
+
+    let held = cluster.hold.write().await;
+    Client::connect(nodes[0].http, MODERN, Some(&reader.token)).await.text("web_echo", json!({})).await;
+    let asking = ask("work", &reader.token).await;
+    assert!(cluster.seems_unmarked(&reader.token).await, "the node doesn't lag");
+    drop(held);
+    let served = asking.finish().await;
+    assert_eq!(served.header("x-octelium-model"), Some("local/small"), "{}", served.text());
+
+    cluster.gateway.nodes[0].process.take().unwrap().kill().await;
+    let answers = join_all(["work", "cloud/large"].map(async |model| ask(model, &unmarked.token).await.finish().await));
+    let answers = answers.await;
+    assert_eq!((answers[0].header("x-octelium-model"), answers[1].code()), (Some("local/small"), "MARKS_UNAVAILABLE"));
+    assert!(cloud.seen().is_empty());
 }
 
 /// Services, each with what it answers to a POST of a caller who has only the mark `untrusted`.
