@@ -47,6 +47,9 @@ pub mod namespace {
         /// Hands the Namespace to a team. The team's resources are those named `NAME.NAMESPACE`. Since level 9.
         #[prost(message, optional, tag = "10000")]
         pub team: ::core::option::Option<spec::Team>,
+        /// Limits, CORS and headers for its Services. Since level 28.
+        #[prost(message, optional, tag = "10001")]
+        pub defaults: ::core::option::Option<spec::Defaults>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -102,7 +105,7 @@ pub mod namespace {
             /// The images that its managed containers may run. A name may end with `*`. At most 100. Default: none.
             #[prost(string, repeated, tag = "8")]
             pub images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-            /// Lets its Services have `isAnonymous`. Default: false.
+            /// Lets its Services have `isAnonymous`, and public documentation. Default: false.
             #[prost(bool, tag = "9")]
             pub allow_anonymous: bool,
             /// How much it can have.
@@ -255,6 +258,33 @@ pub mod namespace {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Namespace.Spec.Team".into()
+            }
+        }
+        /// Settings for the Services of the Namespace that don't have their own.
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub struct Defaults {
+            /// As a Service's `rateLimit`. Each Service counts by itself.
+            #[prost(string, tag = "1")]
+            pub rate_limit: ::prost::alloc::string::String,
+            /// As a Service's `config.http.cors`.
+            #[prost(message, optional, tag = "2")]
+            pub cors: ::core::option::Option<
+                super::super::service::spec::config::http::Cors,
+            >,
+            /// Headers to add and remove, before those of each Service.
+            #[prost(message, optional, tag = "3")]
+            pub header: ::core::option::Option<
+                super::super::service::spec::config::http::Header,
+            >,
+        }
+        impl ::prost::Name for Defaults {
+            const NAME: &'static str = "Defaults";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Namespace.Spec.Defaults".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Namespace.Spec.Defaults".into()
             }
         }
     }
@@ -925,6 +955,24 @@ pub mod service {
         /// Another upstream or credential for some of them. At most 64. Since level 25.
         #[prost(message, repeated, tag = "10012")]
         pub egress_overrides: ::prost::alloc::vec::Vec<spec::EgressOverride>,
+        /// Each `upstream`'s share of the requests, in the same order. At most 1000000 each. Default: equal shares. Since level 28.
+        #[prost(uint32, repeated, tag = "10013")]
+        pub weights: ::prost::alloc::vec::Vec<u32>,
+        /// URLs that get requests only while no `upstream` can serve them. At most 16. Since level 28.
+        #[prost(string, repeated, tag = "10014")]
+        pub standby: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// How long the upstream may take to begin its response. Short for `config.http.timeouts.responseHead`. Since level 28.
+        #[prost(message, optional, tag = "10015")]
+        pub timeout: ::core::option::Option<super::super::super::meta::v1::Duration>,
+        /// US dollars for each request, with at most six decimals. It makes the Service metered. Not for models. Since level 28.
+        #[prost(string, tag = "10016")]
+        pub price: ::prost::alloc::string::String,
+        /// Counts its requests in usage; `{}` is enough. A `price` does so too, as does a Budget that names it. Since level 28.
+        #[prost(message, optional, tag = "10017")]
+        pub metering: ::core::option::Option<spec::Metering>,
+        /// Replace `rateLimit` for the Users of these Groups. The highest rate of a User's Groups holds. At most 32. Since level 28.
+        #[prost(message, repeated, tag = "10018")]
+        pub group_rate_limits: ::prost::alloc::vec::Vec<spec::GroupRateLimit>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -975,6 +1023,69 @@ pub mod service {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Service.Spec.UpstreamAuth".into()
+            }
+        }
+        /// When a route was deprecated, and when it ends.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Deprecation {
+            /// The day for the header `Deprecation`, like `2027-01-31`. It may lie ahead. Required.
+            #[prost(string, tag = "1")]
+            pub since: ::prost::alloc::string::String,
+            /// The day for the header `Sunset`. The route is still served after it. Default: none.
+            #[prost(string, tag = "2")]
+            pub sunset: ::prost::alloc::string::String,
+            /// The URL of a page that tells callers what to do. At most 1024 bytes. Default: none.
+            #[prost(string, tag = "3")]
+            pub link: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for Deprecation {
+            const NAME: &'static str = "Deprecation";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.Deprecation".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.Deprecation".into()
+            }
+        }
+        /// Which requests count in usage and Budgets. The gateway's own refusals never do.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Metering {
+            /// Further statuses that are free, like `404` or `4xx`. At most 32. Default: none.
+            #[prost(string, repeated, tag = "1")]
+            pub free_statuses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Counts the upstream's 5xx too. Default: false.
+            #[prost(bool, tag = "2")]
+            pub count_server_errors: bool,
+        }
+        impl ::prost::Name for Metering {
+            const NAME: &'static str = "Metering";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.Metering".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.Metering".into()
+            }
+        }
+        /// The rate limit of a Group's Users.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct GroupRateLimit {
+            /// Name of a Group. Required.
+            #[prost(string, tag = "1")]
+            pub group: ::prost::alloc::string::String,
+            /// The most requests of each of its Users, like `100/second`. Required.
+            #[prost(string, tag = "2")]
+            pub rate: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for GroupRateLimit {
+            const NAME: &'static str = "GroupRateLimit";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Service.Spec.GroupRateLimit".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Service.Spec.GroupRateLimit".into()
             }
         }
         /// How one host of `egress` differs from the others.
@@ -1030,6 +1141,29 @@ pub mod service {
             /// Like the Service's `rateLimit`, which applies too. Since level 24.
             #[prost(string, tag = "8")]
             pub rate_limit: ::prost::alloc::string::String,
+            /// Like the Service's `weights`, for its own `upstream`. Since level 28.
+            #[prost(uint32, repeated, tag = "9")]
+            pub weights: ::prost::alloc::vec::Vec<u32>,
+            /// Like the Service's `standby`, for its own `upstream`. Since level 28.
+            #[prost(string, repeated, tag = "10")]
+            pub standby: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+            /// Headers to add and remove, after those of the Service and the enclosing routes. Since level 28.
+            #[prost(message, optional, tag = "11")]
+            pub header: ::core::option::Option<config::http::Header>,
+            /// Like the Service's `timeout`. Default: that of the enclosing route, or of the Service. Since level 28.
+            #[prost(message, optional, tag = "12")]
+            pub timeout: ::core::option::Option<
+                super::super::super::super::meta::v1::Duration,
+            >,
+            /// The upstream's credential, in place of the Service's. Since level 28.
+            #[prost(message, optional, tag = "13")]
+            pub upstream_auth: ::core::option::Option<UpstreamAuth>,
+            /// US dollars for each request. Default: that of the enclosing route, or of the Service. Since level 28.
+            #[prost(string, tag = "14")]
+            pub price: ::prost::alloc::string::String,
+            /// Tells callers that it is going away, and counts their requests in usage. It covers the routes under it. Since level 28.
+            #[prost(message, optional, tag = "15")]
+            pub deprecation: ::core::option::Option<Deprecation>,
         }
         impl ::prost::Name for PathRoute {
             const NAME: &'static str = "PathRoute";
@@ -3934,6 +4068,9 @@ pub mod service {
                     pub multi_segment_parameters: ::prost::alloc::vec::Vec<
                         ::prost::alloc::string::String,
                     >,
+                    /// Lets everybody read the API's documentation, without a log-in. Default: false. Since level 28.
+                    #[prost(bool, tag = "11")]
+                    pub is_public: bool,
                 }
                 /// Nested message and enum types in `OpenAPI`.
                 pub mod open_api {
@@ -8641,6 +8778,9 @@ pub mod service {
                 /// Refuses to connect to the node's own, loopback, link-local and cloud metadata addresses. Default: false. Since level 16.
                 #[prost(bool, tag = "10011")]
                 pub deny_local_addresses: bool,
+                /// Answers at once with 503 while all endpoints keep failing; `{}` is enough. Default: none. Since level 28.
+                #[prost(message, optional, tag = "10012")]
+                pub circuit_breaker: ::core::option::Option<upstream::CircuitBreaker>,
                 #[prost(oneof = "upstream::Type", tags = "2, 3, 4, 10000")]
                 pub r#type: ::core::option::Option<upstream::Type>,
             }
@@ -8677,6 +8817,9 @@ pub mod service {
                         /// Its share of the requests, relative to the others. With 0 it gets none. At most 1000000. Default: 1.
                         #[prost(uint32, optional, tag = "10000")]
                         pub weight: ::core::option::Option<u32>,
+                        /// It gets requests only while no other endpoint can serve them. Default: false. Since level 28.
+                        #[prost(bool, tag = "10001")]
+                        pub is_standby: bool,
                     }
                     impl ::prost::Name for Endpoint {
                         const NAME: &'static str = "Endpoint";
@@ -8724,6 +8867,33 @@ pub mod service {
                     }
                     fn type_url() -> ::prost::alloc::string::String {
                         "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.Loadbalance"
+                            .into()
+                    }
+                }
+                /// Stops sending requests to an upstream that keeps failing.
+                #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+                pub struct CircuitBreaker {
+                    /// Failures in a row that open it, up to 1000. Default: 5.
+                    #[prost(uint32, tag = "1")]
+                    pub failures: u32,
+                    /// How long it stays open before requests are tried again, from 1 second to 10 minutes. Default: 10 seconds.
+                    #[prost(message, optional, tag = "2")]
+                    pub open_for: ::core::option::Option<
+                        super::super::super::super::super::super::meta::v1::Duration,
+                    >,
+                    /// How many requests are tried then, up to 100. It closes when all have succeeded. Default: 3.
+                    #[prost(uint32, tag = "3")]
+                    pub trial_requests: u32,
+                }
+                impl ::prost::Name for CircuitBreaker {
+                    const NAME: &'static str = "CircuitBreaker";
+                    const PACKAGE: &'static str = "octelium.api.main.core.v1";
+                    fn full_name() -> ::prost::alloc::string::String {
+                        "octelium.api.main.core.v1.Service.Spec.Config.Upstream.CircuitBreaker"
+                            .into()
+                    }
+                    fn type_url() -> ::prost::alloc::string::String {
+                        "/octelium.api.main.core.v1.Service.Spec.Config.Upstream.CircuitBreaker"
                             .into()
                     }
                 }
@@ -12274,6 +12444,9 @@ pub mod credential {
         /// only for a key whose User was made for it. Since level 20.
         #[prost(string, repeated, tag = "10014")]
         pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// API_KEY only: the most requests with it, at all Services together, like `100/minute`. Their own limits apply too. Since level 28.
+        #[prost(string, tag = "10015")]
+        pub rate_limit: ::prost::alloc::string::String,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -22346,7 +22519,7 @@ impl ::prost::Name for AuthenticatorList {
         "/octelium.api.main.core.v1.AuthenticatorList".into()
     }
 }
-/// Limits what requests to models may cost in a day, week or month, across Services and nodes. Since level 7.
+/// Limits the number or the cost of requests in a day, week or month, across Services and nodes. Since level 7.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Budget {
     /// Always `core/v1`. The server sets it.
@@ -22382,19 +22555,19 @@ pub mod budget {
         /// The time zone in which periods begin, like `Europe/Berlin`. Default: UTC.
         #[prost(string, tag = "3")]
         pub zone: ::prost::alloc::string::String,
-        /// US dollars for all requests together. Required, unless there is `perUser` or `perEndUser`.
+        /// The amount for all requests together. Required, unless there is `perUser` or `perEndUser`.
         #[prost(string, tag = "4")]
         pub total: ::prost::alloc::string::String,
-        /// US dollars for each User. Anonymous callers count as one.
+        /// The amount for each User. Anonymous callers count as one.
         #[prost(string, tag = "5")]
         pub per_user: ::prost::alloc::string::String,
-        /// US dollars for each end user that a User's requests name. It doesn't limit requests that name none.
+        /// The amount for each end user that a User's calls to models name. It doesn't limit requests that name none.
         #[prost(string, tag = "6")]
         pub per_end_user: ::prost::alloc::string::String,
         /// Users with another amount than `perUser`. At most 1000, one for each User.
         #[prost(message, repeated, tag = "7")]
         pub exceptions: ::prost::alloc::vec::Vec<spec::Exception>,
-        /// Counts only requests to these Services. At most 100. Default: all Services with models.
+        /// Counts only requests to these Services. At most 100. Default: all.
         #[prost(string, repeated, tag = "8")]
         pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
         /// Counts only requests for these models, under any of their names. A name may end with `*`. At most 100.
@@ -22423,6 +22596,9 @@ pub mod budget {
         /// Counts toward `total` in the period in which it is written. The subject of `for` must exist then. Since level 23.
         #[prost(message, optional, tag = "15")]
         pub spent_elsewhere: ::core::option::Option<spec::SpentElsewhere>,
+        /// What its amounts are. Default: DOLLARS. Since level 28.
+        #[prost(enumeration = "spec::Unit", tag = "16")]
+        pub unit: i32,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -22466,7 +22642,7 @@ pub mod budget {
             /// Name of the User. Required.
             #[prost(string, tag = "1")]
             pub user: ::prost::alloc::string::String,
-            /// US dollars for each period. Required.
+            /// The amount for each period. Required.
             #[prost(string, tag = "2")]
             pub amount: ::prost::alloc::string::String,
             /// The last day on which it holds, in the Budget's zone, like `2027-01-31`. Default: no end.
@@ -22486,7 +22662,7 @@ pub mod budget {
         /// What another gateway has counted.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct SpentElsewhere {
-            /// US dollars. Required. If it is raised within a period, the difference is added.
+            /// In the Budget's `unit`. Required. If it is raised within a period, the difference is added.
             #[prost(string, tag = "1")]
             pub amount: ::prost::alloc::string::String,
             /// The end of the period that it belongs to. Applied after that, it adds nothing. Default: no end.
@@ -22501,6 +22677,49 @@ pub mod budget {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.Budget.Spec.SpentElsewhere".into()
+            }
+        }
+        /// What its amounts are.
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum Unit {
+            /// Not chosen: DOLLARS.
+            Unset = 0,
+            /// US dollars, for models and for Services with a price.
+            Dollars = 1,
+            /// Requests, to Services of any kind.
+            Requests = 2,
+        }
+        impl Unit {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Unset => "UNIT_UNSET",
+                    Self::Dollars => "DOLLARS",
+                    Self::Requests => "REQUESTS",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "UNIT_UNSET" => Some(Self::Unset),
+                    "DOLLARS" => Some(Self::Dollars),
+                    "REQUESTS" => Some(Self::Requests),
+                    _ => None,
+                }
             }
         }
     }
@@ -22535,7 +22754,7 @@ pub mod budget {
     }
     /// Nested message and enum types in `Status`.
     pub mod status {
-        /// One count, in US dollars as decimal numbers.
+        /// One count, as decimal numbers in the Budget's `unit`.
         #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Balance {
             /// The User, or `USER/END-USER`. Empty for the total.

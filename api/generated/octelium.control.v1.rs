@@ -1434,7 +1434,7 @@ impl ::prost::Name for CallGuard {
         "/octelium.control.v1.CallGuard".into()
     }
 }
-/// A budget that has counted a call. Amounts are in millionths of a US dollar, or in tokens.
+/// A budget that has counted a call. Amounts are in millionths of a US dollar, in tokens or in requests.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallBudget {
     /// The name of the Budget, or of the Service's plugin.
@@ -1461,6 +1461,9 @@ pub struct CallBudget {
     /// Whether it has refused the call.
     #[prost(bool, tag = "8")]
     pub is_refusing: bool,
+    /// Whether amounts are requests.
+    #[prost(bool, tag = "9")]
+    pub is_requests: bool,
 }
 impl ::prost::Name for CallBudget {
     const NAME: &'static str = "CallBudget";
@@ -5170,7 +5173,7 @@ pub mod rate_limit {
     )]
     #[repr(i32)]
     pub enum Unit {
-        /// Requests, for a `rateLimit` plugin.
+        /// Requests, for a rate limit or a Budget.
         Requests = 0,
         /// Tokens of language models.
         Tokens = 1,
@@ -5392,6 +5395,9 @@ pub struct ReleaseRateLimitsResponse {
     /// The money that was freed, in millionths of a US dollar.
     #[prost(uint64, tag = "4")]
     pub micro_dollars: u64,
+    /// The requests that were freed.
+    #[prost(uint64, tag = "5")]
+    pub requests: u64,
 }
 impl ::prost::Name for ReleaseRateLimitsResponse {
     const NAME: &'static str = "ReleaseRateLimitsResponse";
@@ -5406,8 +5412,8 @@ impl ::prost::Name for ReleaseRateLimitsResponse {
 /// What is empty doesn't select.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SummarizeUsageRequest {
-    /// What to group the rows by: any of `day`, `month`, `service`, `user`, `group`, `payer`, `team`, `key`, `model`, `provider` and
-    /// `end-user`.
+    /// What to group the rows by: any of `day`, `month`, `service`, `user`, `group`, `payer`, `team`, `key`, `model`, `provider`,
+    /// `end-user` and `operation`.
     #[prost(string, repeated, tag = "1")]
     pub by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The first day, in UTC, such as `2026-12-01`. Default: the earliest that is kept.
@@ -5468,6 +5474,9 @@ pub struct SummarizeUsageRequest {
     /// The name of a team. Unlike the payer `team:NAME`, it can be combined with a payer.
     #[prost(string, tag = "20")]
     pub team: ::prost::alloc::string::String,
+    /// Only requests for this operation, route or tool, as `by: operation` names it.
+    #[prost(string, tag = "21")]
+    pub operation: ::prost::alloc::string::String,
 }
 impl ::prost::Name for SummarizeUsageRequest {
     const NAME: &'static str = "SummarizeUsageRequest";
@@ -5512,7 +5521,7 @@ pub struct Usage {
     /// One for each item of `by`.
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many calls to models were made.
+    /// How many calls to models, and metered requests to other Services, were made.
     #[prost(uint64, tag = "2")]
     pub requests: u64,
     /// All input tokens, including those that were read from or written to the provider's cache.
@@ -5533,7 +5542,7 @@ pub struct Usage {
     /// Requests whose cost is unknown, and so is missing from `microDollars`.
     #[prost(uint64, tag = "8")]
     pub unpriced_requests: u64,
-    /// Requests whose provider reported no complete usage, so that the gateway estimated it.
+    /// Requests whose provider reported no complete usage, so that the gateway estimated it, or that were in flight when a node crashed.
     #[prost(uint64, tag = "9")]
     pub estimated_requests: u64,
     /// The part of `microDollars` that those requests account for.
@@ -6057,6 +6066,18 @@ pub struct EndpointState {
     /// Why, such as `status 503`.
     #[prost(string, tag = "6")]
     pub cause: ::prost::alloc::string::String,
+    /// Whether it gets requests only while no other endpoint can serve them.
+    #[prost(bool, tag = "7")]
+    pub is_standby: bool,
+    /// For a standby: on how many nodes it is serving.
+    #[prost(uint64, tag = "8")]
+    pub serving_nodes: u64,
+    /// On how many nodes its circuit breaker is open.
+    #[prost(uint64, tag = "9")]
+    pub open_nodes: u64,
+    /// On how many nodes its circuit breaker is trying requests again.
+    #[prost(uint64, tag = "10")]
+    pub half_open_nodes: u64,
 }
 impl ::prost::Name for EndpointState {
     const NAME: &'static str = "EndpointState";

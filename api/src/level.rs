@@ -63,8 +63,10 @@ impl Level {
     pub const SELF_CHECKS: Self = Self(26);
     /// Selectors, and providers that are closed to marked callers.
     pub const SELECTORS: Self = Self(27);
+    /// Prices and Budgets for requests, standbys, circuit breakers, and a Namespace's defaults.
+    pub const METERING: Self = Self(28);
     /// This program's level.
-    pub const CURRENT: Self = Self::SELECTORS;
+    pub const CURRENT: Self = Self::METERING;
 }
 
 /// An earlier release, to which an upgraded cluster may return.
