@@ -4,6 +4,7 @@
 
 pub mod a2a;
 pub mod boxed;
+mod budgets;
 pub mod built_in;
 pub mod console_call;
 pub mod decision;

@@ -4,21 +4,13 @@ pub(super) mod need;
 
 use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
-use http::HeaderName;
 use octelium_actors::{
-    budgets::{Claim, Every, Hold, Period, Refused},
-    router::{
-        Route,
-        models::{TokenLimit, budget::task_name},
-    },
+    budgets::{Claim, Hold, Refused},
+    router::{Route, models::TokenLimit},
 };
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
 use octelium_http::Headers;
-use octelium_llm::{
-    Endpoint, Prompt, Usage,
-    price::{self, Quote},
-};
-use octelium_plugins::rate_limit::whole_seconds;
+use octelium_llm::{Endpoint, Prompt, Usage, price::Quote};
 
 use self::need::Need;
 use super::{
@@ -27,17 +19,12 @@ use super::{
 };
 use crate::{
     Proxy,
+    budgets::{self, Demand, Standing, amount, name},
     exchange::Exchange,
     observe::telemetry::timeline::Operation,
     plugins,
     respond::{Code, Rejection},
 };
-
-/// After so many seconds a request that reservations have blocked may come again. They vary, so that such requests spread out.
-const RETRY_SECONDS: [u64; 4] = [2, 3, 4, 5];
-
-const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
-const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 
 /// A request's part in one budget.
 pub(crate) struct Held {
@@ -51,13 +38,13 @@ pub(crate) struct Held {
     pub is_refused: bool,
     /// See [`TokenLimit::is_hidden`].
     pub is_hidden: bool,
-    /// What the caller is told is left, and for how long.
-    standing: (u64, Duration),
+    standing: Standing,
 }
 
 impl Held {
     fn admitted((limit, key): &(Arc<TokenLimit>, Rc<str>), hold: Hold, is_hidden: bool) -> Self {
-        let (reserved, standing) = (hold.amount(), (hold.remaining(), hold.reset()));
+        let reserved = hold.amount();
+        let standing = Standing::beside(&hold);
         Self {
             limit: limit.clone(),
             key: key.clone(),
@@ -70,7 +57,7 @@ impl Held {
         }
     }
 
-    fn refused((limit, key): &(Arc<TokenLimit>, Rc<str>), standing: (u64, Duration), is_hidden: bool) -> Self {
+    fn refused((limit, key): &(Arc<TokenLimit>, Rc<str>), standing: Standing, is_hidden: bool) -> Self {
         Self {
             limit: limit.clone(),
             key: key.clone(),
@@ -85,7 +72,7 @@ impl Held {
 
     /// What is neither spent nor reserved, as far as this node knew when it admitted the request, with the request's own charge.
     pub(super) fn left(&self) -> u64 {
-        self.standing.0
+        self.standing.left
     }
 
     /// What a request with this usage and cost counts in this budget.
@@ -106,7 +93,7 @@ impl Held {
         } else {
             hold.shrink(to)
         }
-        self.standing.0 = self.standing.0.saturating_add(self.reserved).saturating_sub(hold.amount());
+        self.standing.left = self.standing.left.saturating_add(self.reserved).saturating_sub(hold.amount());
         self.reserved = hold.amount();
     }
 
@@ -121,7 +108,7 @@ impl Held {
     /// Notes the charge, and returns the hold for the caller to settle.
     pub(super) fn take(&mut self, used: u64) -> Option<(Hold, u64)> {
         let hold = self.hold.take()?;
-        self.standing.0 = self.standing.0.saturating_add(hold.amount()).saturating_sub(used);
+        self.standing.left = self.standing.left.saturating_add(hold.amount()).saturating_sub(used);
         self.charged = used;
         Some((hold, used))
     }
@@ -132,56 +119,11 @@ impl Held {
         }
     }
 
-    /// The length of its window or period; `None` if it never renews.
-    fn period(&self) -> Option<Duration> {
-        let days = match &self.limit.budget.period {
-            Period::Window(window) => return Some(*window),
-            Period::Lifetime | Period::Task => return None,
-            Period::Calendar { every: Every::Day, .. } => 1,
-            Period::Calendar { every: Every::Week, .. } => 7,
-            Period::Calendar { every: Every::Month, .. } => 30,
-        };
-        Some(Duration::from_secs(days * 86_400))
-    }
-
-    /// IETF draft-ietf-httpapi-ratelimit-headers.
     pub(super) fn add_headers(&self, headers: &mut Headers) {
-        if self.is_hidden {
-            return;
+        if !self.is_hidden {
+            budgets::add_headers(&self.limit, self.standing, headers);
         }
-        let window = self.period().map(whole_seconds);
-        headers.append_with(&RATELIMIT_POLICY, |value| {
-            self.write_name(value);
-            write_parameter(value, b'q', self.limit.budget.limit);
-            value.extend_from_slice(if self.limit.is_money() { br#";qu="microdollars""# } else { br#";qu="tokens""# });
-            if let Some(window) = window {
-                write_parameter(value, b'w', window);
-            }
-        });
-        headers.append_with(&RATELIMIT, |value| {
-            self.write_name(value);
-            write_parameter(value, b'r', self.standing.0);
-            if window.is_some() {
-                write_parameter(value, b't', whole_seconds(self.standing.1));
-            }
-        });
     }
-
-    fn write_name(&self, value: &mut Vec<u8>) {
-        value.push(b'"');
-        value.extend_from_slice(self.limit.budget.plugin.as_bytes());
-        if !self.limit.part.is_empty() {
-            value.push(b'/');
-            value.extend_from_slice(self.limit.part.as_bytes());
-        }
-        value.push(b'"');
-    }
-}
-
-fn write_parameter(value: &mut Vec<u8>, key: u8, number: u64) {
-    value.extend_from_slice(&[b';', key, b'=']);
-    // Structured fields have integers of at most 15 digits (RFC 9651 §3.3.1).
-    value.extend_from_slice(itoa::Buffer::new().format(number.min(999_999_999_999_999)).as_bytes());
 }
 
 fn tokens(scope: Scope, input: u64, output: u64) -> u64 {
@@ -298,27 +240,11 @@ pub(super) async fn reserve(
             plan.candidates.retain(|candidate| need.least_for(candidate) == 0);
             continue;
         }
-        let (code, cause, left, pause) = match refused {
-            Refused::Unavailable => return Err(unavailable(&limit.0, proxy.views.budgets.awaits_upgrade())),
-            Refused::PartSpent => return Err(part_spent(&limit.0)),
-            Refused::Exceeded { retry_after, left } => {
-                let pause = may_fit_later(&limit.0, needed).then_some(retry_after);
-                (Code::BudgetExceeded, exceeded(&limit.0, needed, left), left, pause)
-            }
-            Refused::Held { left, is_stranded: true } => (Code::BudgetHeld, stranded(&limit.0, left), 0, None),
-            Refused::Held { left, is_stranded: false } => {
-                let seconds = RETRY_SECONDS[proxy.random.next() as usize % RETRY_SECONDS.len()];
-                (Code::BudgetHeld, blocked(&limit.0, left), 0, Some(Duration::from_secs(seconds)))
-            }
-        };
         let is_hidden = is_hidden(&limit.0, exchange, route, plan);
-        let mut cause = if is_hidden { without_amounts(&limit.0, code) } else { cause };
-        if code == Code::BudgetExceeded && limit.0.is_of_task() {
-            cause.push_str(". It never renews, so only a new task can spend more");
-        }
-        let reset = pause.unwrap_or_else(|| limit.0.budget.period.reset_after(plan.unix_nanos));
-        meter.borrow_mut().budgets.push(Held::refused(&limit, (left, reset), is_hidden));
-        return Err(Rejection::new(code, cause).with_response(limit.0.refusal.clone(), pause));
+        let demand = Demand { limit: &limit.0, needed, is_hidden, unix_nanos: plan.unix_nanos };
+        let (rejection, standing) = demand.refuse(proxy, refused, |left| exceeded(&limit.0, needed, left));
+        meter.borrow_mut().budgets.extend(standing.map(|standing| Held::refused(&limit, standing, is_hidden)));
+        return Err(rejection);
     }
     Ok(())
 }
@@ -401,58 +327,9 @@ fn fit(plan: &mut Plan, endpoint: Endpoint, granted: &mut [Held]) -> Result<(), 
     Ok(())
 }
 
-/// No wait helps a request that is larger than the whole budget, or whose budget never renews.
-pub(super) fn may_fit_later(limit: &TokenLimit, needed: u64) -> bool {
-    needed <= limit.budget.limit && !matches!(limit.budget.period, Period::Lifetime | Period::Task)
-}
-
-pub(super) fn name(TokenLimit { part, budget, .. }: &TokenLimit) -> String {
-    if let Some(task) = task_name(&budget.plugin) {
-        return format!("the budget of task `{task}`");
-    }
-    format!("the {part}{}budget `{}`", if part.is_empty() { "" } else { " " }, budget.plugin)
-}
-
-pub(super) fn amount(limit: &TokenLimit, amount: u64) -> String {
-    if limit.is_money() { format!("${}", price::dollars(amount)) } else { format!("{amount} tokens") }
-}
-
 /// See [`TokenLimit::is_hidden`].
 pub(super) fn is_hidden(limit: &TokenLimit, exchange: &Exchange, route: &Route, plan: &Plan) -> bool {
     limit.is_hidden(exchange.session().map(AsRef::as_ref), route, &plan.prompt.model)
-}
-
-/// Why such a budget refuses.
-pub(super) fn without_amounts(limit: &TokenLimit, code: Code) -> String {
-    match code {
-        Code::BudgetHeld => format!("other requests have reserved too much of {}; try again later", name(limit)),
-        _ if !limit.deny_message.is_empty() => limit.deny_message.to_string(),
-        _ => format!("{} is used up, or has too little left for this request", name(limit)),
-    }
-}
-
-fn unavailable(limit: &TokenLimit, awaits_upgrade: bool) -> Rejection {
-    let when = if awaits_upgrade { "until all nodes are upgraded" } else { "now; try again later" };
-    Rejection::new(Code::RateLimitUnavailable, format!("what is left of {} can't be known {when}", name(limit)))
-}
-
-fn part_spent(limit: &TokenLimit) -> Rejection {
-    let cause =
-        format!("this node has no quorum, and has too little left of its part of {}; try again later", name(limit));
-    Rejection::new(Code::RateLimitUnavailable, cause)
-}
-
-fn stranded(limit: &TokenLimit, left: u64) -> String {
-    let (name, left) = (name(limit), amount(limit, left));
-    format!(
-        "{name} has {left} left, but a node that crashed or is cut off holds too much of that; an administrator can free it \
-         with `octeliumctl release ratelimits`"
-    )
-}
-
-fn blocked(limit: &TokenLimit, left: u64) -> String {
-    let (name, left) = (name(limit), amount(limit, left));
-    format!("{name} has {left} left, but other requests have reserved too much of that; try again in a few seconds")
 }
 
 fn exceeded(limit: &TokenLimit, needed: u64, left: u64) -> String {

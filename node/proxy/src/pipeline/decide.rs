@@ -60,7 +60,12 @@ pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Dec
 
 /// Decides, and refuses the request or notes what the later stages need. Returns the plugins that it passes.
 #[inline]
-pub(super) fn enforce(cx: RouteContext<'_>, exchange: &mut Exchange, reads: Reads, now: Now) -> Result<Vec<Selected>, Rejection> {
+pub(super) fn enforce(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    reads: Reads,
+    now: Now,
+) -> Result<Vec<Selected>, Rejection> {
     let RouteContext { proxy, route, .. } = cx;
     let Decided { decision, config, headers, selected } = decide(cx, exchange, now);
     proxy.views.last_uses.note(route, exchange.disclosed_session().map(AsRef::as_ref), &decision, now.unix);

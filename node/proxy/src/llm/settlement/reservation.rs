@@ -29,14 +29,10 @@ use super::{
 };
 use crate::{
     Proxy,
+    budgets::{amount, may_fit_later, name, without_amounts},
     decision::shadow::{Kind, Shadows},
     exchange::Exchange,
-    llm::{
-        budgets::{amount, may_fit_later, name, without_amounts},
-        meter::Account,
-        shadow,
-        stored::provenance,
-    },
+    llm::{meter::Account, shadow, stored::provenance},
     plugins,
     respond::{Code, Rejection},
 };
