@@ -136,6 +136,8 @@ pub(crate) fn route() -> Route {
         anonymous: None,
         open_paths: None,
         closing_marks: Box::default(),
+        metering: None,
+        metering_filter: Default::default(),
         aliases: Default::default(),
         egress: Box::default(),
         port: 80,

@@ -1,4 +1,4 @@
-//! Where workers note calls to models, until the holder of the budgets collects them a few milliseconds later.
+//! Where workers note calls to models and metered requests, until the holder of the budgets collects them a few milliseconds later.
 //!
 //! A call's end, its usage and its charges are noted together, so that a crash keeps all of them or none.
 
@@ -13,6 +13,7 @@ use std::{
 };
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use octelium_api::Object;
 pub use octelium_consensus::state::usage::Sums;
 use octelium_consensus::state::usage::{Labels, OTHER};
 use octelium_http::occupancy::{Occupancy, WhenFull};
@@ -23,6 +24,7 @@ use tokio::{sync::Notify, time::timeout};
 use crate::{
     accounting::Flush,
     budgets::{Hold, Key},
+    router::{Route, models::budget::Spender},
 };
 
 /// Each thread has its own shard, up to so many.
@@ -283,7 +285,26 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
     if one.is_empty() { other.is_empty() } else { one == other }
 }
 
-impl Names<'_> {
+impl<'a> Names<'a> {
+    /// Those that follow from the caller and the Service.
+    pub fn of(Spender { session, team }: Spender<'a>, route: &'a Route) -> Self {
+        let groups = session.and_then(|session| match &session.user.user.stored().object {
+            Object::User(user) => Some(user.spec.as_ref()?.groups.as_slice()),
+            _ => None,
+        });
+        let credential = session.and_then(|session| session.status()?.credential_ref.as_ref());
+        Self {
+            service: &route.reference.name,
+            user: session.map_or("", |session| &session.principal.user().name),
+            groups: groups.unwrap_or_default(),
+            key: credential.map_or("", |credential| &credential.name),
+            user_uid: session.map_or("", |session| session.principal.ledger_uid()),
+            team_uid: team.map_or("", |team| team.ledger_uid),
+            service_team_uid: route.confinement.as_ref().map_or("", |it| it.team().ledger_uid),
+            ..Self::default()
+        }
+    }
+
     fn are(&self, labels: &Labels) -> bool {
         let Labels {
             day,

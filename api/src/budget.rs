@@ -5,7 +5,10 @@ mod holders;
 use chrono::NaiveDate;
 
 pub use self::holders::{Holders, LEDGER_UID, ledger_uid, readable_key};
-use crate::core::budget::{Spec, spec::r#for::Type};
+use crate::core::budget::{
+    Spec,
+    spec::{Unit, r#for::Type},
+};
 
 /// A plugin's `sharedAs` has no slash, so it can't begin like this.
 const SHARED_PREFIX: &str = "budget/";
@@ -18,6 +21,11 @@ pub fn shared_as(name: &str) -> String {
 /// The inverse of [`shared_as`]; `None` for the account of a plugin.
 pub fn name_of(shared_as: &str) -> Option<&str> {
     shared_as.strip_prefix(SHARED_PREFIX)
+}
+
+/// Whether its amounts are requests, and not dollars.
+pub fn counts_requests(spec: &Spec) -> bool {
+    spec.unit() == Unit::Requests
 }
 
 /// The team whose spending the Budget with this name limits. A team's own Budget may be for a member, whose name doesn't tell.

@@ -2,7 +2,7 @@
 //! inherits nothing.
 
 use crate::{
-    Kind, Object, allow,
+    Kind, Object, allow, amount,
     core::{Budget, Credential, Namespace, Service, namespace::spec::team::Members},
     kubernetes, name, scope,
     team::{self, Team},
@@ -37,8 +37,8 @@ pub fn of(object: &Object) -> Vec<Grant> {
     }
     if let Object::Budget(Budget { spec: Some(spec), .. }) = object {
         // A lower amount is a limit, which whoever may delete the User must not be able to lift.
-        let dollars = |amount: &str| amount.parse::<f64>().unwrap_or_default();
-        let raises = spec.exceptions.iter().filter(|it| dollars(&it.amount) >= dollars(&spec.per_user));
+        let number = |text: &str| amount::count(text).map_or_else(|| text.parse().unwrap_or(0.0), |count| count as f64);
+        let raises = spec.exceptions.iter().filter(|it| number(&it.amount) >= number(&spec.per_user));
         raises.for_each(|exception| add("spec.exceptions", Kind::User, exception.user.clone()));
     }
     if let Object::Service(Service { spec: Some(spec), .. }) = object {

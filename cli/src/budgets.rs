@@ -1,19 +1,19 @@
 //! Budgets on the command line: their tables.
 
 use octelium_api::{
-    Object,
-    budget::Subject,
+    Object, amount,
+    budget::{Subject, counts_requests},
     core::{
         Budget,
-        budget::{Status, status::Balance},
+        budget::{Spec, Status, status::Balance},
     },
 };
 
 use crate::{output, table};
 
 /// The columns of a list of Budgets.
-pub const COLUMNS: [&str; 10] =
-    ["Name", "For", "Period", "Total", "Spent", "Held", "Left", "Per User", "Per End User", "Mode"];
+pub const COLUMNS: [&str; 11] =
+    ["Name", "For", "Period", "Total", "Spent", "Held", "Left", "Per User", "Per End User", "Mode", "Unit"];
 
 /// One cell for each of [`COLUMNS`].
 pub fn cells(name: String, budget: &Budget) -> Vec<String> {
@@ -21,16 +21,18 @@ pub fn cells(name: String, budget: &Budget) -> Vec<String> {
     let Status { period, total, .. } = budget.status.clone().unwrap_or_default();
     let Balance { spent, held, left, .. } = total.unwrap_or_default();
     let subject = Subject::of(&spec).member().map_or("everyone".to_owned(), |(kind, name)| format!("{kind}/{name}"));
-    let amounts = [&spec.total, &spent, &held, &left, &spec.per_user, &spec.per_end_user].map(|it| with_cents(it));
+    let amounts = [&spec.total, &spent, &held, &left, &spec.per_user, &spec.per_end_user].map(|it| shown(&spec, it));
     let modes: Vec<_> =
         spec.is_ceiling.then_some("ceiling").into_iter().chain(spec.is_shadow.then_some("shadow")).collect();
-    [name, subject, period].into_iter().chain(amounts).chain([modes.join(",")]).collect()
+    let unit = if counts_requests(&spec) { "requests" } else { "" };
+    [name, subject, period].into_iter().chain(amounts).chain([modes.join(","), unit.to_owned()]).collect()
 }
 
 /// The tables of what a Budget's Users and end users have spent, each after an empty line.
 pub fn people(object: &Object, has_headers: bool) -> String {
+    let Object::Budget(Budget { spec: Some(spec), .. }) = object else { return String::new() };
     let row = |Balance { name, limit, spent, held, left }: &Balance| {
-        [name.clone()].into_iter().chain([limit, spent, held, left].map(|amount| with_cents(amount))).collect()
+        [name.clone()].into_iter().chain([limit, spent, held, left].map(|amount| shown(spec, amount))).collect()
     };
     let lists = status(object).into_iter().flat_map(|it| [("User", &it.users), ("End User", &it.end_users)]);
     let mut text = String::new();
@@ -51,6 +53,14 @@ pub fn warn(objects: &[Object]) {
 
 fn status(object: &Object) -> Option<&Status> {
     if let Object::Budget(budget) = object { budget.status.as_ref() } else { None }
+}
+
+/// One of a Budget's amounts, which may be empty.
+fn shown(spec: &Spec, text: &str) -> String {
+    match counts_requests(spec) {
+        true => amount::count(text).map(|count| count.to_string()).unwrap_or_default(),
+        false => with_cents(text),
+    }
 }
 
 pub fn with_cents(dollars: &str) -> String {

@@ -50,6 +50,7 @@ octeliumctl create key laptop --user ann --expire-in 90d
 # Replace a key, and accept the old one for another day
 octeliumctl rotate key ci --overlap 24h
 octeliumctl create budget developers --group developers --total 2000/month --per-user 100/month
+octeliumctl create budget free --service orders --per-user 10000requests/month
 octeliumctl create team payments --owner ann --share ai --budget 500/month
 octeliumctl create member lea --team payments --role viewer
 

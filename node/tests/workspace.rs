@@ -329,7 +329,8 @@ fn the_layers_of_control_import_only_lower_ones() {
 /// The modules of `node/proxy/src`, lowest first. Those on one line may import each other.
 const PROXY_LAYERS: [&str; 6] = [
     "hex random route_context share tap",
-    "inbound identity decision upstream observe plugins guard grpc budgets built_in entrance exchange protocol respond response_guard shutdown",
+    "inbound identity decision upstream observe plugins guard grpc metering \
+     budgets built_in entrance exchange protocol respond response_guard shutdown",
     "a2a",
     "llm",
     "mcp",

@@ -57,6 +57,11 @@ impl Period {
         Duration::from_nanos(span.ends_unix_nanos().map_or(span.window_ns(), |end| end.abs_diff(unix_nanos)))
     }
 
+    /// When the next calendar period begins, as in RFC 3339; `None` if none does.
+    pub fn renewal_after(&self, unix_nanos: i64) -> Option<String> {
+        Some(Timestamp::from_nanosecond(self.span(unix_nanos).ends_unix_nanos()?.into()).ok()?.to_string())
+    }
+
     /// The window in nanoseconds and the zone, as the ids of its accounts have them.
     pub(crate) fn identity(&self) -> (u64, &str) {
         let span = self.span(0);

@@ -52,6 +52,9 @@ pub(super) struct Purse {
     pub(super) elsewhere: AtomicU64,
     /// The highest [`Urgency`] that the holder was told since the last report.
     pub(super) told: AtomicU8,
+    /// What metered requests have been sent with, and how much of that the journal is known to have.
+    sent: AtomicU64,
+    journaled: AtomicU64,
 }
 
 impl Purse {
@@ -72,6 +75,8 @@ impl Purse {
             largest: 0.into(),
             elsewhere: 0.into(),
             told: 0.into(),
+            sent: 0.into(),
+            journaled: 0.into(),
         }
     }
 
@@ -176,6 +181,18 @@ impl Hold {
     /// The time from the admission to the end of the calendar period, or the length of the window.
     pub fn reset(&self) -> Duration {
         self.reset
+    }
+
+    /// Notes that its request is about to be sent, after [`Ledger::begin`]. If a crash might then lose more than `loss_max` of the
+    /// budget's charges, it returns a mark for [`Self::note_journaled`], and the request must wait for [`Ledger::journaled`].
+    pub fn note_sent(&self, loss_max: u64) -> Option<u64> {
+        let sent = self.purse.sent.fetch_add(self.amount, SeqCst) + self.amount;
+        (sent.saturating_sub(self.purse.journaled.load(SeqCst)) > loss_max).then_some(sent)
+    }
+
+    /// Notes that the journal has all requests up to this mark.
+    pub fn note_journaled(&self, mark: u64) {
+        self.purse.journaled.fetch_max(mark, SeqCst);
     }
 
     /// Another hold in the same budget, with nothing reserved. All that it is charged is debt.

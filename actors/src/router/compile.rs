@@ -38,7 +38,9 @@ use super::{
     delivery::{self, endpoints},
     direct,
     header_rules::HeaderRules,
-    mcp, models,
+    mcp,
+    metering::{self, Metering},
+    models,
     openapi::Api,
     policies,
     route::{Access, Body, Choice, ConfigRule, EffectiveConfig, Route, Scheme, Tls, Upstream},
@@ -193,6 +195,9 @@ fn route_with(
         .map(|llm| Box::new(models::LlmService { allows: allows(service, config.as_deref(), &mut violations), ..llm }));
     let openapi = Api::compile(spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mcp = mcp::service(spec, state, upstreams).map_err(|violation| violations.push(violation));
+    let written = service.spec.as_ref().unwrap_or(spec);
+    let metering = Metering::compile(written, openapi.as_ref().ok().and_then(Option::as_ref), state, &mut violations);
+    violations.extend(llm.as_ref().and_then(|_| Metering::refuse_beside_models(written)));
     let mut body = body(spec.config.as_ref().and_then(http_of));
     if llm.as_ref().is_some_and(|llm| llm.is_exclusive) {
         // The Service's own limit was checked before, and the body may have grown by a model's name since.
@@ -221,6 +226,8 @@ fn route_with(
         anonymous: None,
         open_paths: None,
         closing_marks,
+        metering_filter: metering::Filter::of_route(name, metering.as_ref(), llm.is_some()),
+        metering: metering.map(Box::new),
         aliases: Default::default(),
         policies: collected.policies,
         names_policies: collected.names_policies,

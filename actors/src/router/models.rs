@@ -12,7 +12,7 @@ mod health;
 mod identity;
 mod lent;
 mod prefixes;
-mod prices;
+pub(super) mod prices;
 mod provider;
 mod queue;
 mod streak;

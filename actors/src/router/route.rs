@@ -24,6 +24,7 @@ use super::{
     header_rules::HeaderRules,
     health_check::HealthCheck,
     mcp::{McpService, Servers},
+    metering::{Filter, Metering},
     models::{LlmService, Models},
     openapi::Api,
     retry::Retry,
@@ -101,6 +102,8 @@ pub struct Route {
     pub openapi: Option<Arc<Api>>,
     /// Set if it has mirrors or authorization servers.
     pub subrequests: Option<Box<Subrequests>>,
+    /// See [`super::Routes::may_meter`].
+    pub(crate) metering_filter: Filter,
     /// HTTP, WEB, GRPC, LLM or MCP, as policies name it.
     pub mode: octelium_api::core::service::spec::Mode,
     /// The log index of the state that this route was compiled from.
@@ -133,6 +136,8 @@ pub struct Route {
     pub closing_marks: Box<[String]>,
     /// The other names of its tools and paths.
     pub(crate) aliases: OnceLock<Box<Aliases>>,
+    /// Its prices and deprecations, and the paths of its routes.
+    pub metering: Option<Box<Metering>>,
     /// Its port inside tunnels.
     pub port: u16,
     /// The upstreams with a `user` of all its written configurations.

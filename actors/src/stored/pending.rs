@@ -135,6 +135,7 @@ impl Claim {
     fn charge(&self, used: &Sums) -> u64 {
         match self.posting.name.unit() {
             Unit::MicroDollars => used.micro_dollars,
+            Unit::Requests => used.requests,
             Unit::Tokens => (u64::from(self.counts_input) * used.input_tokens)
                 .saturating_add(u64::from(self.counts_output) * used.output_tokens),
         }

@@ -10,10 +10,11 @@ use crate::{
 };
 
 const PERIODS: [&str; 4] = ["DAY", "WEEK", "MONTH", "LIFETIME"];
+const REQUESTS: &str = "REQUESTS";
 /// The percentage at which a new Budget warns.
 pub const WARN_AT: u32 = 80;
 
-/// A limit on the spending on models.
+/// A limit on the number or the cost of requests.
 pub static BUDGET: Noun = Noun {
     one_of: &["total", "per-user", "per-end-user"],
     start,
@@ -24,7 +25,7 @@ pub static BUDGET: Noun = Noun {
 const TOTAL: Field = limit(
     "total",
     "Total",
-    "What all may spend together, in US dollars for a day, week or month, such as `2000/month`",
+    "What all may spend together in a day, week or month: US dollars such as `2000/month`, or `10000requests/month`",
 )
 .at("spec.total");
 
@@ -82,7 +83,7 @@ const FIELDS: [Field; 10] = [
 ];
 
 /// The total of the Budget that has the name of a key or a team, and limits it.
-pub const OWN: Field = limit("budget", "Budget", "What it may spend on models, in US dollars for a day, week or month, such as `20/day`. This is a Budget of the same name")
+pub const OWN: Field = limit("budget", "Budget", "What it may spend in a day, week or month: US dollars such as `20/day`, or `1000requests/day`. This is a Budget of the same name")
     .at("spec.total").reads(read_own).writes(write_own);
 
 const fn limit(name: &'static str, label: &'static str, help: &'static str) -> Field {
@@ -91,7 +92,12 @@ const fn limit(name: &'static str, label: &'static str, help: &'static str) -> F
 
 fn read_limit(draft: &Draft, field: &Field) -> Option<Vec<String>> {
     let period = field::word(json::text(draft.at("spec.every")));
-    Some(json::texts(draft.at(field.path)).iter().map(|dollars| format!("{dollars}/{period}")).collect())
+    let unit = if counts_requests(draft) { "requests" } else { "" };
+    Some(json::texts(draft.at(field.path)).iter().map(|number| format!("{number}{unit}/{period}")).collect())
+}
+
+fn counts_requests(draft: &Draft) -> bool {
+    *draft.at("spec.unit") == REQUESTS
 }
 
 fn start(draft: &mut Draft) -> Result<(), Error> {
@@ -99,30 +105,69 @@ fn start(draft: &mut Draft) -> Result<(), Error> {
     Ok(())
 }
 
-/// An amount without a period keeps the stored one. A new period must not change what another limit means.
+/// One limit as it was typed.
+struct Limit {
+    /// As a manifest has it.
+    number: String,
+    is_requests: bool,
+    period: &'static str,
+}
+
+impl Limit {
+    /// A unit or a period that is left out is the stored one, so that a new number never turns requests into dollars.
+    fn parse(text: &str, draft: &Draft) -> Option<Self> {
+        let (text, period) = text.split_once('/').unwrap_or((text, json::text(draft.at("spec.every"))));
+        let period = PERIODS.into_iter().find(|known| known.eq_ignore_ascii_case(period.trim()))?;
+
+        let text = text.trim();
+        let requests = text.strip_suffix("requests").or_else(|| text.strip_suffix("request"));
+        let is_requests = requests.is_some() || (counts_requests(draft) && !text.starts_with('$'));
+        let number = match is_requests {
+            true => amount::count(requests.unwrap_or(text).trim_end())?.to_string(),
+            false => amount::dollars(text)?,
+        };
+        Some(Self { number, is_requests, period })
+    }
+}
+
+/// A new period or unit must not change what another limit means.
 fn finish(draft: &mut Draft) -> Result<(), Error> {
-    let mut common = None;
+    let mut common: Option<Limit> = None;
     for field in &LIMITS {
         let Some(text) = draft.wanted(field.name).pop() else {
             draft.put(field.path, Value::Null);
             continue;
         };
-        let (dollars, period) = text.split_once('/').unwrap_or((&text, json::text(draft.at("spec.every"))));
-        let period = PERIODS.into_iter().find(|known| known.eq_ignore_ascii_case(period.trim()));
-        let (Some(dollars), Some(period)) = (amount::dollars(dollars.trim()), period) else {
-            return Err(field.invalid("expected US dollars for a day, week or month, such as 20/day"));
-        };
+        let limit = Limit::parse(&text, draft).ok_or_else(|| {
+            field
+                .invalid("expected US dollars or requests for a day, week or month, such as 20/day or 1000requests/day")
+        })?;
 
-        if common.replace(period).is_some_and(|other| other != period) {
+        if common.as_ref().is_some_and(|other| other.is_requests != limit.is_requests) {
+            return Err(field.invalid(
+                "a Budget counts either requests or dollars; give all its limits one unit, or create a Budget for each",
+            ));
+        }
+        if common.as_ref().is_some_and(|other| other.period != limit.period) {
             return Err(field.invalid(
                 "the limits of a Budget have one period; give it to all of them, or create a Budget for each period",
             ));
         }
-        draft.put(field.path, json!(dollars));
+        let has_other_amounts = !draft.at("spec.exceptions").is_null() || !draft.at("spec.spentElsewhere").is_null();
+        if limit.is_requests != counts_requests(draft) && has_other_amounts {
+            return Err(field.invalid(
+                "the Budget's `exceptions` or `spentElsewhere` are in its old unit; remove them first, or edit its manifest",
+            ));
+        }
+        draft.put(field.path, json!(limit.number));
+        common = Some(limit);
     }
 
     let common = common.ok_or_else(|| TOTAL.invalid("a Budget needs a limit; delete it to end the last one"))?;
-    draft.put("spec.every", json!(common));
+    draft.put("spec.every", json!(common.period));
+    if common.is_requests != counts_requests(draft) {
+        draft.put("spec.unit", json!(common.is_requests.then_some(REQUESTS)));
+    }
     Ok(())
 }
 

@@ -1,11 +1,11 @@
-//! Rules for Budgets. Amounts and the zone are checked when a Budget is compiled.
+//! Rules for Budgets. Dollars and the zone are checked when a Budget is compiled.
 
 use std::collections::HashSet;
 
 use super::{Report, llm};
 use crate::{
-    Kind,
-    budget::{Subject, last_day},
+    Kind, amount,
+    budget::{Subject, counts_requests, last_day},
     core::budget::{Spec, spec::Exception},
     name,
 };
@@ -55,8 +55,30 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             report.add("spec.spentElsewhere.amount", "missing");
         }
     }
+    if counts_requests(spec) {
+        whole_numbers(spec, report);
+    }
     if spec.auto_delete && !matches!(Subject::of(spec), Subject::Key(_)) {
         report.add("spec.autoDelete", "needs `for.key`");
+    }
+}
+
+fn whole_numbers(spec: &Spec, report: &mut Report) {
+    let mut check = |member: &str, text: &str| {
+        if !text.is_empty() && amount::count(text).is_none() {
+            let message = "must be a whole number like 10000 or 10k, because the Budget's `unit` is REQUESTS";
+            report.add(&format!("spec.{member}"), message);
+        }
+    };
+
+    check("total", &spec.total);
+    check("perUser", &spec.per_user);
+    check("perEndUser", &spec.per_end_user);
+    for (index, exception) in spec.exceptions.iter().enumerate().take(EXCEPTIONS_MAX) {
+        check(&format!("exceptions[{index}].amount"), &exception.amount);
+    }
+    if let Some(spent) = &spec.spent_elsewhere {
+        check("spentElsewhere.amount", &spent.amount);
     }
 }
 

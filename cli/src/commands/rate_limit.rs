@@ -206,8 +206,12 @@ pub(super) fn amounts(micro_dollars: u64, tokens: u64) -> Option<String> {
 }
 
 fn released(done: ReleaseRateLimitsResponse) -> String {
-    let Some(amounts) = amounts(done.micro_dollars, done.tokens) else { return "Nothing to release\n".to_owned() };
-    format!("Released {amounts} of {} counter{}\n", done.count, if done.count == 1 { "" } else { "s" })
+    let requests = (done.requests > 0).then(|| format!("{} requests", done.requests));
+    let all = Vec::from_iter(amounts(done.micro_dollars, done.tokens).into_iter().chain(requests));
+    if all.is_empty() {
+        return "Nothing to release\n".to_owned();
+    }
+    format!("Released {} of {} counter{}\n", all.join(" and "), done.count, if done.count == 1 { "" } else { "s" })
 }
 
 fn unknown(counters: u64) -> String {
@@ -256,7 +260,7 @@ fn document(found: &ListRateLimitsResponse) -> Value {
             "held": counter.held,
             "backInMilliseconds": counter.back_in_milliseconds,
         });
-        if counter.unit() != Unit::Requests {
+        if counter.unit() != Unit::Requests || !counter.period.is_empty() {
             object["unit"] = json!(counter.unit().as_str_name());
             object["period"] = json!(counter.period);
         }

@@ -1,4 +1,4 @@
-//! What requests to models have used. `docs/src/adr/0028-usage.md` has the design.
+//! What calls to models and metered requests have used. `docs/src/adr/0028-usage.md` has the design.
 //!
 //! A row is added to the `open` rows of each `table`. Once the `calendar` says that their time is over, they become a
 //! `block` in the `archive`, which leaves memory with the next snapshot. `scan` reads both. The messages are stored forms:
@@ -37,6 +37,8 @@ use table::Table;
 
 /// Stands for the names that were given up.
 pub const OTHER: &str = "(other)";
+/// The provider in the row of a metered request that is no call to a model. No configuration can have this name.
+pub const API: &str = "(api)";
 /// The most rows in one batch.
 pub const BATCH_ROWS_MAX: usize = 512;
 
@@ -58,7 +60,7 @@ pub struct Labels {
     /// The Credential's name, or empty.
     #[prost(string, tag = "5")]
     pub key: String,
-    /// The model.
+    /// The model, or with the provider [`API`] the operation.
     #[prost(string, tag = "6")]
     pub model: String,
     /// The Group that pays, or `team:NAME`. Empty below level 7, like the next two.
@@ -85,6 +87,11 @@ impl Labels {
     /// The team that pays, unless that is only the Service's team in a row of an older version.
     pub fn team(&self) -> Option<&str> {
         self.payer.strip_prefix(TEAM_PAYER).or_else(|| name::suffix(&self.user))
+    }
+
+    /// The operation, route or tool of a metered request, which may be empty. `None` for a call to a model.
+    pub fn operation(&self) -> Option<&str> {
+        (self.provider == API).then_some(&self.model)
     }
 
     /// Whether it needs [`Level::MEMBERS`].

@@ -62,6 +62,13 @@ impl Call {
         if self.is_card { Some(CARD_METHOD) } else { Some(self.request.get()?.method.name()) }
     }
 
+    /// The method's name, if it has the agent work. Reading a task or the card is free.
+    pub(crate) fn metered_as(&self) -> Option<&'static str> {
+        use octelium_a2a::Method::{SendMessage, SendStreamingMessage};
+        let method = self.request.get()?.method;
+        matches!(method, SendMessage | SendStreamingMessage).then(|| method.name())
+    }
+
     /// The agent gets no other path, since its REST binding would take any ID.
     pub(crate) fn upstream_path(&self) -> &str {
         if self.is_card { &self.service.card_path } else { &self.service.endpoint }

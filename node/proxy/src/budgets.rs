@@ -1,13 +1,16 @@
-//! What callers are told of their budgets: the headers of a response, and the reason for a refusal.
+//! What calls to models and metered requests have in common: their limits, and what callers are told of them.
 
-use std::time::Duration;
+use std::{rc::Rc, sync::Arc, time::Duration};
 
 use http::HeaderName;
 use octelium_actors::{
-    budgets::{Every, Hold, Period, Refused},
-    router::models::{TokenLimit, budget::task_name},
+    budgets::{Budget, Every, Hold, Period, Refused, Unit},
+    router::models::{
+        TokenLimit,
+        budget::{Selected, Spender, task_name},
+    },
 };
-use octelium_http::Headers;
+use octelium_http::{Detail, Headers};
 use octelium_llm::price;
 use octelium_plugins::rate_limit::whole_seconds;
 
@@ -20,6 +23,52 @@ use crate::{
 const RETRY_SECONDS: [u64; 4] = [2, 3, 4, 5];
 const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATELIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+
+/// Limits, each with the key of its account.
+pub(crate) type Limits = Vec<(Arc<TokenLimit>, Rc<str>)>;
+
+/// The real limits and the shadows that a caller has from its tasks and from these Budgets.
+pub(crate) fn limits_of(
+    budgets: &[Selected<'_>],
+    spender: Spender<'_>,
+    end_user: &str,
+    unix_nanos: i64,
+) -> Result<(Limits, Limits), Rejection> {
+    let (mut real, mut shadows) = (Limits::new(), Limits::new());
+    // These come first, or a Budget that is spent too would promise a renewal.
+    for task in spender.session.into_iter().flat_map(|session| session.tasks()).rev() {
+        real.extend(task.limit.as_ref().map(|limit| (limit.clone(), Rc::from(&*task.id))));
+    }
+    for &Selected { budget, portion } in budgets {
+        let limits = if budget.is_shadow { &mut shadows } else { &mut real };
+        match &*budget.amounts() {
+            Some(amounts) => {
+                amounts.select(portion, spender, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into())))
+            }
+            None if budget.is_shadow => {}
+            None => {
+                let cause = format!("Budget `{}` is invalid on this node, whose log says why", budget.name);
+                return Err(Rejection::new(Code::ConfigInvalid, cause));
+            }
+        }
+    }
+    Ok((real, shadows))
+}
+
+/// Waits while this node's clock is in doubt, since a charge needs its date.
+pub(crate) async fn await_date(proxy: &Proxy) -> Result<(), Rejection> {
+    proxy.views.clock.known_soon().await.map(drop).map_err(|doubt| {
+        let advice = format!("The call can't be charged: {doubt}. Try again once a second node runs.");
+        Rejection::new(Code::ControlUnavailable, doubt.to_string()).with_detail(Detail::Advice(advice))
+    })
+}
+
+/// The refusal of a request under a ceiling that a crash could make the node forget.
+pub(crate) fn needs_journal(ceiling: &Budget) -> Rejection {
+    let cause =
+        format!("the budget `{}` needs the node's journal, which can't be written; check its disk", ceiling.plugin);
+    Rejection::new(Code::RateLimitUnavailable, cause)
+}
 
 /// What a caller is told is left of a budget, and for how long.
 #[derive(Clone, Copy)]
@@ -40,7 +89,11 @@ pub(crate) fn add_headers(limit: &TokenLimit, standing: Standing, headers: &mut 
     headers.append_with(&RATELIMIT_POLICY, |value| {
         write_name(value, limit);
         write_parameter(value, b'q', limit.budget.limit);
-        value.extend_from_slice(if limit.is_money() { br#";qu="microdollars""# } else { br#";qu="tokens""# });
+        value.extend_from_slice(match limit.budget.unit {
+            Unit::MicroDollars => br#";qu="microdollars""#,
+            Unit::Tokens => br#";qu="tokens""#,
+            Unit::Requests => b"",
+        });
         if let Some(window) = window {
             write_parameter(value, b'w', window);
         }
@@ -135,7 +188,11 @@ pub(crate) fn name(TokenLimit { part, budget, .. }: &TokenLimit) -> String {
 }
 
 pub(crate) fn amount(limit: &TokenLimit, amount: u64) -> String {
-    if limit.is_money() { format!("${}", price::dollars(amount)) } else { format!("{amount} tokens") }
+    match limit.budget.unit {
+        Unit::MicroDollars => format!("${}", price::dollars(amount)),
+        Unit::Tokens => format!("{amount} tokens"),
+        Unit::Requests => format!("{amount} request{}", if amount == 1 { "" } else { "s" }),
+    }
 }
 
 /// Why a [hidden](TokenLimit::is_hidden) budget refuses.

@@ -209,6 +209,8 @@ pub struct Outcome {
     pub approval: Option<Box<Approval>>,
     /// Set if it sets marks, or depends on them.
     pub(crate) marks: Option<Box<super::decision::marks::Marking>>,
+    /// Set from the admission of a metered request until it is settled.
+    pub(crate) metered: Option<Box<crate::metering::Metered>>,
     /// The chosen configuration.
     pub config: Option<Arc<EffectiveConfig>>,
     /// The headers that the configuration's expressions made.

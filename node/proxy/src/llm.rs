@@ -58,7 +58,7 @@ use std::{
 
 use http::{HeaderName, header};
 use octelium_actors::router::{EffectiveConfig, Route, Routes, models::Models};
-use octelium_http::{Detail, Headers, Response};
+use octelium_http::{Headers, Response};
 use octelium_llm::{Endpoint, Prompt, Recognized, price};
 use octelium_policy::{Reads, Value};
 use octelium_translate::conversation::Key;
@@ -212,13 +212,7 @@ impl<'a> ModelContext<'a> {
 /// If it doesn't learn that soon. Lists are served anyway, as they cost nothing.
 pub(crate) async fn await_date(proxy: &Proxy, call: &Call) -> Result<(), Rejection> {
     let is_free = call.route.as_ref().is_none_or(|route| route.endpoint.is_list());
-    match proxy.views.clock.known_soon().await {
-        Err(doubt) if !is_free => {
-            let advice = format!("The call can't be charged: {doubt}. Try again once a second node runs.");
-            Err(Rejection::new(Code::ControlUnavailable, doubt.to_string()).with_detail(Detail::Advice(advice)))
-        }
-        _ => Ok(()),
-    }
+    crate::budgets::await_date(proxy).await.or_else(|refusal| if is_free { Ok(()) } else { Err(refusal) })
 }
 
 /// Answers an allowed request.

@@ -47,6 +47,7 @@ mod turn;
 pub(crate) mod view;
 
 use std::{
+    borrow::Cow,
     cell::{Cell, OnceCell, RefCell},
     pin::pin,
     rc::Rc,
@@ -234,6 +235,25 @@ pub(crate) fn begin(call: &Call, exchange: &Exchange) -> Result<(), Rejection> {
         // The node may be waiting for the very call that this one continues.
         message.request_state().is_set().then(|| guard.set_kind(work::Kind::ToolCall)).ok_or(refusal)
     })
+}
+
+/// The name in usage of a request that has a server work. Lists and the upkeep of sessions are free.
+pub(crate) fn metered_as(call: &Call) -> Option<Cow<'_, str>> {
+    let message = call.message.get()?;
+    match message.method {
+        Method::CallTool => Some(view::name(call)),
+        Method::GetPrompt | Method::ReadResource => Some(message.method_name()),
+        _ => None,
+    }
+}
+
+/// Whether a metered request that has [finished](finish) counts. Of a call that asks its client questions, only the last round does.
+pub(crate) fn is_served(call: &Call, exchange: &Exchange) -> bool {
+    let report = call.report.borrow();
+    let is_refused = report.failure.is_some() || exchange.outcome.refused_request.is_some();
+    let counts_errors = exchange.request.route.as_ref().is_some_and(|route| route.counts_status(500));
+    let has_failed = report.error_code == Some(octelium_mcp::fault::INTERNAL_ERROR) && !counts_errors;
+    report.sent.is_some() && !is_refused && !has_failed && report.result_type != "input_required"
 }
 
 /// Answers an allowed request.

@@ -42,6 +42,7 @@ use super::{
         deadline::{self, Deadline},
         egress, git, routed, shed,
     },
+    metering,
     observe::{access_log::capture, symptoms},
     playground, plugins, protocol,
     respond::{self, Code, Rejection},
@@ -232,6 +233,8 @@ async fn complete(
     let deadline = end_request(exchange, deadline);
     protocol::adapt(exchange, response);
     plugins::on_response(proxy, exchange, response, deadline).await;
+    // After the plugins, which may refuse the response, and after the cache, which must not store one caller's balance.
+    metering::respond(exchange, response);
     // After the cache, which needs the upstream's validators.
     response_edits::replace(exchange, response);
 
@@ -632,12 +635,23 @@ pub(crate) async fn serve(
     (all, selected): (&[Plugin], Vec<Selected>),
 ) -> Result<Response, Rejection> {
     let route = cx.route;
+    // Before the plugins, so that a caller without quota spends no rate limit, and one that they refuse spends no quota.
+    if cx.routes.may_meter(route) {
+        Box::pin(metering::admit(cx, exchange)).await?;
+    }
     // A copy that a cache sends has no record.
     let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
-    if !(selected.is_empty() && shadows.is_empty())
-        && let Some(response) = pin!(plugins::on_request(cx, exchange, (all, shadows), selected)).await?
-    {
-        return Ok(response);
+    if !(selected.is_empty() && shadows.is_empty()) {
+        let answer = pin!(plugins::on_request(cx, exchange, (all, shadows), selected)).await?;
+        if let Some(response) = answer {
+            if let Some(journaled) = metering::dispatch(cx.proxy, exchange).filter(|_| response.status.as_u16() < 400) {
+                journaled.await?;
+            }
+            return Ok(response);
+        }
+    }
+    if let Some(journaled) = metering::dispatch(cx.proxy, exchange) {
+        journaled.await?;
     }
     match config.direct.as_deref() {
         Some(Direct::Fixed(fixed)) => return Ok(fixed.response()),

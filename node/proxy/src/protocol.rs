@@ -16,7 +16,7 @@ mod rules;
 pub(crate) mod service;
 mod upstream;
 
-use std::{pin::pin, rc::Rc, sync::Arc};
+use std::{borrow::Cow, pin::pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -101,11 +101,31 @@ impl Protocol {
         }
     }
 
-    /// Whether Budgets may count it.
+    /// Whether Budgets may count it at any Service.
     pub(crate) fn is_metered(&self) -> bool {
         match self {
             Self::Llm(_) => true,
             Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
+        }
+    }
+
+    /// Whether it is worth counting at a metered Service, and then its name in usage if the protocol has one.
+    pub(crate) fn metered_as<'a>(&'a self, request: &'a Request) -> Option<Cow<'a, str>> {
+        match self {
+            Self::Http => Some("".into()),
+            Self::Grpc(_) => Some(request.path().into()),
+            Self::Mcp(call) => mcp::metered_as(call),
+            Self::A2a(call) => call.metered_as().map(Cow::Borrowed),
+            // Its attempts are charged.
+            Self::Llm(_) => None,
+        }
+    }
+
+    /// Whether a response with a good status may still say that the server has failed. [`finish`] settles such a request.
+    pub(crate) fn fails_within_responses(&self) -> bool {
+        match self {
+            Self::Mcp(_) => true,
+            Self::Http | Self::Grpc(_) | Self::Llm(_) | Self::A2a(_) => false,
         }
     }
 
@@ -431,6 +451,9 @@ pub(crate) fn finish(exchange: &mut Exchange) {
         }
         Protocol::Mcp(call) => {
             mcp::finish(call, &mut exchange.outcome);
+            if let Some(metered) = exchange.outcome.metered.take() {
+                metered.finish(mcp::is_served(call, exchange));
+            }
             exchange.outcome.upstream_id = mcp::record::take_server_id(call);
         }
         Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {}

@@ -56,7 +56,7 @@ await step("the administrator adds a provider, sets a budget, chats and is warne
   await admin.task("Add a Notifier", { "Name": "alerts", "Webhook URL": `http://${HOST}/hook` }, "Add the Notifier", "kind: Notifier");
   await admin.click("Send a test");
   await admin.sees("Delivered");
-  await admin.task("Set a budget", { "For": ["user"], "Name": "admin", "Amount in US dollars": "1" }, "Set the budget", "kind: Budget");
+  await admin.task("Set a budget", { "For": ["user"], "Name": "admin", "Amount": "1" }, "Set the budget", "kind: Budget");
   await admin.chat("ai", "custom/small", `Say ${MARKUP}`);
   assert.equal(await admin.page.locator("#turns .said").last().innerText(), MARKUP);
   await audit(admin.page);
@@ -67,7 +67,7 @@ await step("the administrator adds a provider, sets a budget, chats and is warne
   await message("budget", "admin");
   await admin.open("/console/budgets?q=admin");
   await admin.page.getByLabel(/^Raise admin/).click();
-  await admin.fill({ "Amount in US dollars": "50" });
+  await admin.fill({ "Amount": "50" });
   await admin.click("Save the budget");
   await admin.sees("is in force");
 });
@@ -109,7 +109,7 @@ await step("the owner fills in each form", async () => {
   await owner.task("Add a provider", provider, "Add and check", "name: ai.shop");
   await owner.task("Invite a person", { Name: "ann" }, "Invite", "name: ann.shop");
   await owner.task("Add a Notifier", { "Name": "alerts", "Webhook URL": `http://${HOST}/hook` }, "Add the Notifier", "name: alerts.shop");
-  await owner.task("Set a budget", { "Amount in US dollars": "1" }, "Set the budget", "team: shop");
+  await owner.task("Set a budget", { "Amount": "1" }, "Set the budget", "team: shop");
   const api = { "Name": "orders", "URL of the server": `http://${HOST}`, "Token for the server": "dummy-token" };
   await owner.task("Publish an API", api, "Publish", "name: orders.shop");
   const url = await owner.product();

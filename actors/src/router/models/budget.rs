@@ -12,8 +12,8 @@ use std::{collections::HashMap, sync::Arc};
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use octelium_api::{
-    Kind,
-    budget::{Holders, Subject, last_day, ledger_uid, limited_team, shared_as},
+    Kind, amount,
+    budget::{Holders, Subject, counts_requests, last_day, ledger_uid, limited_team, shared_as},
     core::{
         budget::Spec,
         service::spec::config::llm::{
@@ -29,16 +29,18 @@ use octelium_api::{
     validate::Violation,
 };
 use octelium_consensus::{State, state::budgets::Series};
+use octelium_llm::price::parse_dollars;
 
 use self::end_users::EndUsers;
 pub use self::{
     compiled::{CompiledBudget, Outline},
     end_users::end_user_accounts,
-    index::{Index, Portion, Selected},
+    index::{Charges, Index, Portion, Selected},
     task::{of_task, task_name},
 };
 use super::{TokenLimit, prices, token_limit};
 use crate::{
+    budgets::Unit,
     router::Route,
     sessions::{SessionEntry, principal::paying_team},
 };
@@ -100,8 +102,10 @@ impl Amounts {
             Subject::Everyone | Subject::Group(_) | Subject::Team(_) => None,
         };
         let limit = |amount: &str, member: &str, part: &'static str| -> Result<_, Vec<Violation>> {
-            prices::dollars(amount, format!("spec.{member}")).map_err(|error| vec![error])?;
-            let limit = TokenLimit::compile(&plugin, &as_plugin(name, spec, amount), "spec")?;
+            let amount = checked_amount(spec, amount, member)?;
+            let mut limit = TokenLimit::compile(&plugin, &as_plugin(name, spec), "spec")?;
+            limit.budget.unit = unit(spec);
+            limit.budget.limit = amount;
             let is_personal = subject.is_some() || !part.is_empty();
             let needs_cluster_prices = needs_cluster_prices(spec);
             Ok(Arc::new(TokenLimit { part, revision, team: team.clone(), is_personal, needs_cluster_prices, ..limit }))
@@ -114,7 +118,7 @@ impl Amounts {
             exceptions.insert(exception.user.clone(), (amount, end_unix(&exception.until, &zone).unwrap_or(i64::MAX)));
         }
         if let Some(spent) = &spec.spent_elsewhere {
-            prices::dollars(&spent.amount, "spec.spentElsewhere.amount".to_owned()).map_err(|error| vec![error])?;
+            checked_amount(spec, &spent.amount, "spentElsewhere.amount")?;
         }
         Ok(Self {
             total_key: total_key(Subject::of(spec)),
@@ -214,6 +218,25 @@ impl Amounts {
     }
 }
 
+/// What the accounts of a Budget count.
+pub fn unit(spec: &Spec) -> Unit {
+    if counts_requests(spec) { Unit::Requests } else { Unit::MicroDollars }
+}
+
+/// One of a Budget's amounts, in its [`unit`].
+pub fn parse_amount(spec: &Spec, text: &str) -> Option<u64> {
+    if counts_requests(spec) { amount::count(text) } else { parse_dollars(text) }
+}
+
+fn checked_amount(spec: &Spec, text: &str, member: &str) -> Result<u64, Vec<Violation>> {
+    let path = format!("spec.{member}");
+    let amount = match counts_requests(spec) {
+        true => amount::count(text).ok_or(Violation { path, message: "expected a whole number of requests".into() }),
+        false => prices::dollars(text, path),
+    };
+    amount.map_err(|error| vec![error])
+}
+
 /// The readable key of the account for all of a subject's requests together.
 pub fn total_key(subject: Subject<'_>) -> String {
     [TOTAL, subject.member().map_or("everyone", |(_, name)| name)].concat()
@@ -221,19 +244,22 @@ pub fn total_key(subject: Subject<'_>) -> String {
 
 /// A caller's own limit holds wherever it calls, and so does that of the team that pays. Others opt in with `services`.
 fn needs_cluster_prices(spec: &Spec) -> bool {
-    matches!(Subject::of(spec), Subject::Everyone | Subject::Group(_)) && spec.services.is_empty()
+    let is_shared = matches!(Subject::of(spec), Subject::Everyone | Subject::Group(_));
+    is_shared && spec.services.is_empty() && !counts_requests(spec)
 }
 
 /// The accounts in which a Budget counts; `None` if its period is invalid.
 pub fn series(name: &str, spec: &Spec) -> Option<Series> {
-    token_limit::series("", &Plugin { is_shadow: spec.is_shadow, ..Plugin::default() }, &as_plugin(name, spec, "0"))
+    let plugin = Plugin { is_shadow: spec.is_shadow, ..Plugin::default() };
+    Some(Series { unit: unit(spec).into(), ..token_limit::series("", &plugin, &as_plugin(name, spec))? })
 }
 
-fn as_plugin(name: &str, spec: &Spec, amount: &str) -> TokenRateLimit {
-    let (estimate, output_cap) =
-        if spec.is_ceiling { (Estimate::Bound, OutputCap::Fit) } else { (Estimate::Typical, OutputCap::None) };
+/// A plugin for zero dollars with the Budget's other terms.
+fn as_plugin(name: &str, spec: &Spec) -> TokenRateLimit {
+    let estimate = if spec.is_ceiling { Estimate::Bound } else { Estimate::Typical };
+    let output_cap = if spec.is_ceiling && !counts_requests(spec) { OutputCap::Fit } else { OutputCap::None };
     TokenRateLimit {
-        budget: amount.to_owned(),
+        budget: "0".to_owned(),
         calendar: Some(Calendar { every: spec.every, zone: spec.zone.clone() }),
         estimate: estimate.into(),
         output_cap: output_cap.into(),

@@ -146,7 +146,7 @@ impl Unpriced {
 }
 
 /// Parses US dollars.
-pub(super) fn dollars(text: &str, path: String) -> Result<u64, Violation> {
+pub(in crate::router) fn dollars(text: &str, path: String) -> Result<u64, Violation> {
     let message = "must be US dollars with at most 6 decimals, like 0.25";
     price::parse_dollars(text).ok_or_else(|| Violation { path, message: message.to_owned() })
 }

@@ -134,6 +134,16 @@ impl TokenLimit {
         self.budget.unit == Unit::MicroDollars
     }
 
+    /// Whether it counts requests, whatever they use.
+    pub fn counts_requests(&self) -> bool {
+        self.budget.unit == Unit::Requests
+    }
+
+    /// Whether it must know the most tokens that a call can use.
+    pub fn needs_bound(&self) -> bool {
+        self.budget.is_ceiling && !self.counts_requests()
+    }
+
     /// Whether it counts the calls to a target with this funding.
     pub fn counts(&self, funding: Funding) -> bool {
         funding != Funding::Team || !self.needs_cluster_prices

@@ -49,6 +49,8 @@ pub struct Operation {
     pub description: String,
     /// Whether it is marked so.
     pub is_deprecated: bool,
+    /// Its `x-sunset` as written, or empty.
+    pub sunset: String,
     pub(crate) template: Template,
     /// In the order of their places.
     pub(crate) parameters: Vec<Arc<Parameter>>,

@@ -49,6 +49,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "total=2/week per-user=1/day per-end-user=1/day group=g user=u key=k team=t model=m service=s \
       warn-at=80,95 ceiling=true zone=UTC",
     ),
+    ("budget", "total=1requests/day", "total=2requests/week per-user=1requests/day"),
     ("user", "type=human", "type=workload group=a,b email=a@b.test policy=p"),
     ("group", "", "policy=p"),
     (
@@ -184,6 +185,26 @@ fn every_field_is_set_read_and_removed() {
         noun.fields()
             .for_each(|field| assert!(tested.contains(&(noun.name, field.name)), "{} {}", noun.name, field.name));
     }
+}
+
+#[test]
+fn a_budget_has_one_unit_and_keeps_it_unless_it_is_told() {
+    let noun = &octelium_nouns::BUDGET;
+    let mut spaced = Input::default();
+    spaced.set("per-user", vec!["10k requests/month".to_owned()]);
+    let created = stored(&[], Draft::new(noun, "it").write(&spaced));
+    let change = |words| open(noun, &created).write(&input(words));
+    let unit_and_amount = |words| {
+        let manifest = manifest::to_json(change(words).unwrap().own());
+        json!([manifest["spec"]["unit"], manifest["spec"]["perUser"]])
+    };
+
+    assert_eq!(unit_and_amount("zone=UTC"), json!(["REQUESTS", "10000"]));
+    assert_eq!(unit_and_amount("per-user=20/month"), json!(["REQUESTS", "20"]));
+    assert_eq!(unit_and_amount("per-user=$20"), json!([null, "20"]));
+    assert!(change("per-user=0.5").is_err());
+    assert!(change("total=$5").unwrap_err().message.contains("either requests or dollars"));
+    assert!(Draft::new(noun, "it").write(&input("total=5/day per-user=5requests/day")).is_err());
 }
 
 #[test]

@@ -304,7 +304,8 @@ impl control::control_service_server::ControlService for Cluster {
         request: Request<control::ReleaseRateLimitsRequest>,
     ) -> Result<Response<control::ReleaseRateLimitsResponse>, Status> {
         drop(self.enter("ReleaseRateLimits", &request)?);
-        let freed = control::ReleaseRateLimitsResponse { count: 1, index: 7, tokens: 0, micro_dollars: 4_820_000 };
+        let freed =
+            control::ReleaseRateLimitsResponse { count: 1, index: 7, micro_dollars: 4_820_000, ..Default::default() };
         let is_held = request.into_inner().selector.unwrap_or_default().plugin == "budget/team";
         Ok(Response::new(if is_held { freed } else { control::ReleaseRateLimitsResponse::default() }))
     }

@@ -16,6 +16,8 @@ pub enum Unit {
     Tokens = 0,
     /// Millionths of a US dollar.
     MicroDollars = 1,
+    /// Requests. Since level 28.
+    Requests = 2,
 }
 
 /// One node's reports on its shares, with its usage. The node repeats it until it is applied, and sends no other meanwhile.

@@ -14,7 +14,10 @@ use octelium_api::{
     level::{Feature, Level, SCHEMA},
     name,
 };
-use octelium_consensus::{Error, Replica, State, Write, state::keyspace};
+use octelium_consensus::{
+    Error, Replica, State, Write,
+    state::{budgets::Unit, keyspace},
+};
 use prost::Message;
 use tonic::Code;
 
@@ -103,6 +106,9 @@ fn needed(state: &State, writes: &[Write]) -> Option<(Level, String)> {
         Write::RaiseLevel(level) => Some((*level, format!("level {level}"))),
         Write::ReleaseBudgets { .. } => Some((Level::LEDGER, "`release ratelimits`".to_owned())),
         Write::Book(_) => Some((Level::OWNERS, "batches".to_owned())),
+        Write::Import(import) if import.spending.iter().any(|it| it.name.unit() == Unit::Requests) => {
+            Some((Level::METERING, "a backup with Budgets in requests".to_owned()))
+        }
         Write::Import(_) => Some((Level::LEDGER, "a backup with another cluster's usage".to_owned())),
         Write::CarryBudgets { .. } => Some((Level::LEDGER, CARRIED_COUNTS.to_owned())),
         // Every member confirms a rotation before anything is resealed.

@@ -83,7 +83,12 @@ fn stage_of(budget: &RateLimit) -> Option<Stage> {
         return None;
     }
     let (left, limit) = (budget.limit.saturating_sub(budget.used), u128::from(budget.limit.max(1)));
-    let rest_max = if budget.unit() == Unit::MicroDollars { REST_MICRO_DOLLARS } else { REST_TOKENS };
+    let rest_max = match budget.unit() {
+        Unit::MicroDollars => REST_MICRO_DOLLARS,
+        Unit::Tokens => REST_TOKENS,
+        // Its last request is admitted too.
+        Unit::Requests => 1,
+    };
     if left < rest_max && u128::from(left) * 100 < limit * REST_PERCENT {
         return Some(Stage::Spent);
     }
@@ -159,7 +164,8 @@ fn amounts(budget: &RateLimit, used: u64) -> String {
     match budget.unit() {
         Unit::MicroDollars if limit >= 100_000 => format!("{} of {}", cents(used), cents(limit)),
         Unit::MicroDollars => format!("{} of {}", exact(used), exact(limit)),
-        _ => format!("{} of {} tokens", words::number(used), words::number(limit)),
+        Unit::Tokens => format!("{} of {} tokens", words::number(used), words::number(limit)),
+        Unit::Requests => format!("{} of {} requests", words::number(used), words::number(limit)),
     }
 }
 
@@ -186,5 +192,14 @@ mod tests {
         assert_eq!([97, 140].map(|used| of(used, 100, &[50], "2027-01")), [Some(Stage::Spent); 2]);
         assert_eq!(of(199_000, 200_000, &[99, 50, 100], "2027-01"), Some(Stage::Warning(99)));
         assert_eq!([of(100, 100, &[], ""), of(60, 100, &[50], "")], [None, Some(Stage::Warning(50))]);
+    }
+
+    #[test]
+    fn a_budget_in_requests_is_spent_only_with_its_last_one() {
+        let of = |used| {
+            let unit = Unit::Requests.into();
+            stage_of(&RateLimit { used, limit: 1000, unit, period: "2027-01".to_owned(), ..RateLimit::default() })
+        };
+        assert_eq!([799, 999, 1000].map(of), [None, Some(Stage::Warning(80)), Some(Stage::Spent)]);
     }
 }

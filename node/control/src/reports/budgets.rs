@@ -20,7 +20,7 @@ use octelium_consensus::{
     State,
     spawn::spawn_blocking,
     state::{
-        budgets::{Account, Name},
+        budgets::{Account, Name, Unit},
         grants::CounterDigest,
     },
 };
@@ -59,7 +59,7 @@ pub(crate) async fn add_statuses(inner: &Inner, objects: &mut [Object], read: Re
     }
 }
 
-/// An account of the current period, with the limit that holds for it now. Amounts are millionths of a dollar.
+/// An account of the current period, with the limit that holds for it now. Amounts are requests, or millionths of a dollar.
 ///
 /// It is made without decoding a resource, so it may be that of a deleted User or key.
 pub(crate) struct Count<'a> {
@@ -181,6 +181,7 @@ impl Moment {
         let limit_of = |key: &str| amounts.of_account(key, self.unix_nanos).map(|limit| limit.budget.limit);
         // Without a total, the widest accounts that it has add up to one.
         let widest = [amounts.total_key.as_str(), USER, END_USER].into_iter().find(|key| limit_of(key).is_some())?;
+        let unit = amounts.of_account(widest, self.unix_nanos)?.budget.unit;
 
         let needs_people = read == Read::One || widest != amounts.total_key;
         let mut counts = if needs_people { self.people(budget, &amounts) } else { Vec::new() };
@@ -198,12 +199,12 @@ impl Moment {
             let present = counts.iter().filter(|count| count.key.starts_with(prefix) && self.is_in_force(count));
             present
                 .take(BALANCES_MAX)
-                .map(|it| balance(&it.key[prefix.len()..], Some(it.limit), it.spent, it.held))
+                .map(|it| balance(&it.key[prefix.len()..], unit, Some(it.limit), it.spent, it.held))
                 .collect()
         };
         Some(Status {
             period: amounts.period_at(self.unix_nanos),
-            total: Some(balance("", limit_of(&amounts.total_key), spent, held)),
+            total: Some(balance("", unit, limit_of(&amounts.total_key), spent, held)),
             users: people(USER),
             end_users: people(END_USER),
             warnings: Vec::new(),
@@ -211,12 +212,13 @@ impl Moment {
     }
 }
 
-fn balance(name: &str, limit: Option<u64>, spent: u64, held: u64) -> Balance {
+fn balance(name: &str, unit: Unit, limit: Option<u64>, spent: u64, held: u64) -> Balance {
+    let text = |amount: u64| if unit == Unit::MicroDollars { dollars(amount) } else { amount.to_string() };
     Balance {
         name: name.to_owned(),
-        limit: limit.map(dollars).unwrap_or_default(),
-        spent: dollars(spent),
-        held: dollars(held),
-        left: limit.map(|limit| dollars(limit.saturating_sub(spent))).unwrap_or_default(),
+        limit: limit.map(text).unwrap_or_default(),
+        spent: text(spent),
+        held: text(held),
+        left: limit.map(|limit| text(limit.saturating_sub(spent))).unwrap_or_default(),
     }
 }

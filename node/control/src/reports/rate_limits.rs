@@ -461,10 +461,6 @@ fn shown(id: &CounterDigest, counter: &Counter, now: u64) -> RateLimit {
 
 fn shown_budget(id: &CounterDigest, account: &Account, now: u64) -> RateLimit {
     let (name, used) = (&account.name, account.used(now));
-    let unit = match name.unit() {
-        Unit::Tokens => rate_limit::Unit::Tokens,
-        Unit::MicroDollars => rate_limit::Unit::MicroDollars,
-    };
     let is_window = name.period.is_empty();
     let back_at = (is_window && used > 0).then(|| account.used_at_most_at(used - 1));
     RateLimit {
@@ -474,9 +470,17 @@ fn shown_budget(id: &CounterDigest, account: &Account, now: u64) -> RateLimit {
         used,
         held: account.reserved(now),
         back_in_milliseconds: back_at.map(|at| at.saturating_sub(now).div_ceil(1_000_000)),
-        unit: unit.into(),
+        unit: shown_unit(name.unit()).into(),
         period: name.period.clone(),
         ..RateLimit::default()
+    }
+}
+
+pub(super) fn shown_unit(unit: Unit) -> rate_limit::Unit {
+    match unit {
+        Unit::Tokens => rate_limit::Unit::Tokens,
+        Unit::MicroDollars => rate_limit::Unit::MicroDollars,
+        Unit::Requests => rate_limit::Unit::Requests,
     }
 }
 

@@ -120,7 +120,8 @@ pub(crate) async fn check_unchanged(proxy: &Proxy, exchange: &mut Exchange) -> R
     let request = &exchange.request;
     let routes = load(proxy, exchange).await?;
     let budgets_index = proxy.views.sessions.with_state(|state| state.changed_index(Kind::Budget));
-    let lacks_budgets = request.protocol.is_metered() && budgets_index > request.routes_index;
+    let may_meter = request.route.as_ref().is_some_and(|route| routes.may_meter(route));
+    let lacks_budgets = (may_meter || request.protocol.is_metered()) && budgets_index > request.routes_index;
     if lacks_budgets || !has_same_service(request, &routes) {
         return Err(changed());
     }

@@ -141,6 +141,11 @@ pub(crate) fn is_unauthenticated(headers: &Headers) -> bool {
     Status::from_headers(headers).is_some_and(|status| status.code == UNAUTHENTICATED)
 }
 
+/// Whether the head of a response ends the call with an error of the server.
+pub(crate) fn has_server_error(headers: &Headers) -> bool {
+    Status::from_headers(headers).is_some_and(|status| is_server_error(status.code))
+}
+
 /// Whether the head of an upstream's response says that it can't serve now.
 pub(crate) fn is_unavailable(headers: &Headers) -> bool {
     Status::from_headers(headers).is_some_and(|status| status.code == UNAVAILABLE)

@@ -5,7 +5,7 @@ pub(super) mod need;
 use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
 use octelium_actors::{
-    budgets::{Claim, Hold, Refused},
+    budgets::{Claim, Hold, Refused, Unit},
     router::{Route, models::TokenLimit},
 };
 use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
@@ -77,7 +77,11 @@ impl Held {
 
     /// What a request with this usage and cost counts in this budget.
     pub(super) fn share(&self, usage: &Usage, cost: u64) -> u64 {
-        if self.limit.is_money() { cost } else { tokens(self.limit.scope, usage.input, usage.output) }
+        match self.limit.budget.unit {
+            Unit::MicroDollars => cost,
+            Unit::Tokens => tokens(self.limit.scope, usage.input, usage.output),
+            Unit::Requests => 1,
+        }
     }
 
     /// Whether `onUnavailable` has admitted the request without the reservation that it needs.
@@ -185,7 +189,7 @@ fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(
     if limit.is_money() && quote.is_free() || !candidate.coverage.has(limit) {
         return Ok(());
     }
-    if limit.budget.is_ceiling {
+    if limit.needs_bound() {
         // A translated compaction is an ordinary call, which takes a maximum.
         let applies = |part: &&str| *part != Prompt::COMPACT_ROUTE || candidate.way == octelium_translate::Way::Same;
         let of_prompt = quote.prompt.unbounded.filter(applies).map(|part| format!("and that can't be known of {part}"));

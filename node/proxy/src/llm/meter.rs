@@ -13,12 +13,11 @@ use octelium_actors::{
     budgets::Hold,
     router::{
         Route,
-        models::{CachedPrefix, ModelRoute, Prefixes},
+        models::{CachedPrefix, ModelRoute, Prefixes, budget::Spender},
     },
-    sessions::{SessionEntry, principal::paying_team},
+    sessions::SessionEntry,
     usage::{self, Names, Sums},
 };
-use octelium_api::Object;
 use octelium_llm::{Cause, Endpoint, Prompt, Protocol, Reading, Usage};
 use tokio::time::Instant;
 
@@ -366,25 +365,13 @@ impl Account {
 
     /// The row of usage that an attempt adds to.
     pub(super) fn names<'a>(&'a self, candidate: &'a Candidate) -> Names<'a> {
-        let session = self.session.as_deref();
-        let groups = session.and_then(|session| match &session.user.user.stored().object {
-            Object::User(user) => Some(user.spec.as_ref()?.groups.as_slice()),
-            _ => None,
-        });
-        let credential = session.and_then(|session| session.status()?.credential_ref.as_ref());
         Names {
             unix: self.unix,
-            service: &self.route.reference.name,
-            user: session.map_or("", |session| &session.principal.user().name),
-            groups: groups.unwrap_or_default(),
-            key: credential.map_or("", |credential| &credential.name),
             model: &self.prompt.model,
             payer: &self.payer,
             provider: &candidate.target.config.name,
             end_user: &self.end_user,
-            user_uid: session.map_or("", |session| session.principal.ledger_uid()),
-            team_uid: paying_team(session, &self.route, &self.prompt.model).map_or("", |team| team.ledger_uid),
-            service_team_uid: self.route.confinement.as_ref().map_or("", |it| it.team().ledger_uid),
+            ..Names::of(Spender::of(self.session.as_deref(), &self.route, &self.prompt.model), &self.route)
         }
     }
 }

@@ -379,7 +379,7 @@ impl Incoming {
             is_used.then(|| request.headers.get_all(name).map(String::from_utf8_lossy).collect::<Vec<_>>().join(","))
         });
         // A ceiling has reserved only its own default.
-        let has_ceiling = plan.limits.iter().any(|(limit, _)| limit.budget.is_ceiling);
+        let has_ceiling = plan.limits.iter().any(|(limit, _)| limit.needs_bound());
         let of_model = required_maximum(candidate).filter(|_| !has_ceiling);
         let reasoning = amend::reasoning(request).cloned();
         let wants_array = !admit::wants_sse(recognized, request);

@@ -26,7 +26,7 @@ use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
 pub(super) use self::budgets::Coverage;
-use self::budgets::{Spending, limits_of};
+use self::budgets::Spending;
 use super::{
     ModelContext,
     queue::{self, Place},
@@ -35,6 +35,7 @@ use super::{
 };
 use crate::{
     Now,
+    budgets::{Limits, limits_of},
     decision::context::RequestContext,
     exchange::Exchange,
     inbound::body,
@@ -45,9 +46,6 @@ use crate::{
 
 /// With `FASTEST`, one request in so many tries another target, or a slow one could never show that it has recovered.
 const EXPLORE_ONE_IN: u64 = 20;
-
-/// The budgets whose conditions hold, each with the request's key.
-pub(super) type Limits = Vec<(Arc<TokenLimit>, Rc<str>)>;
 
 /// All that expressions say about a request, so that the attempts need none of them.
 #[derive(Clone)]

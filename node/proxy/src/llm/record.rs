@@ -99,8 +99,10 @@ fn budget(out: &mut impl Members, held: &Held) {
     if let Some(team) = &limit.team {
         out.text("team", team);
     }
-    // Budgets and tasks always count money.
-    if limit.is_plugin() {
+    // Without it, Budgets and tasks count money.
+    if limit.counts_requests() {
+        out.plain("unit", b"REQUESTS");
+    } else if limit.is_plugin() {
         out.plain("unit", if limit.is_money() { b"MICRODOLLARS" } else { b"TOKENS" });
     }
 }

@@ -10,10 +10,11 @@ use super::{
     Call, ModelContext,
     budgets::{self, Admission},
     meter::Meter,
-    plan::{self, Limits, Plan},
+    plan::{self, Plan},
 };
 use crate::{
     Now, Proxy,
+    budgets::Limits,
     decision::{
         context::RequestContext,
         shadow::{Kind, Shadows, Verdict},

@@ -121,6 +121,12 @@ async fn an_owner_publishes_an_api_and_manages_its_key_and_budget() {
     let first = &spec.exceptions[0];
     assert_eq!((&*spec.per_end_user, spec.exceptions.len(), &*first.user, &*first.amount), ("3", 21, "u11", "9"));
 
+    let fields = [("unit", "requests"), ("total", "10k"), ("name", "calls")];
+    assert_eq!(send(&administrator, &visit(&administrator, "/budget").await, &fields).await.status, 200);
+    double_click(&administrator, &visit(&administrator, "/budget?name=calls").await, &[("total", "20k")]).await;
+    let listed = visit(&administrator, "/budgets?q=calls").await;
+    assert!(listed.text().contains("20,000 requests"), "{listed:?}");
+
     for (typed, name, user) in [("ann", "member", "ann"), ("shop", "program", "shop.payments")] {
         let fields = [("for", "user"), ("subject", typed), ("total", "5"), ("name", name)];
         assert_eq!(send(&ann, &visit(&ann, "/budget").await, &fields).await.status, 200);

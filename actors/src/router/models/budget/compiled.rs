@@ -6,13 +6,17 @@ use std::{
 };
 
 use arc_swap::{ArcSwapOption, Guard};
-use octelium_api::{Object, budget::Subject, core::budget::Spec, name, team};
+use octelium_api::{
+    Object,
+    budget::{Subject, counts_requests},
+    core::budget::Spec,
+    name, team,
+};
 use octelium_consensus::state::Row;
 use octelium_http::memory;
-use octelium_llm::price::parse_dollars;
 use parking_lot::Mutex;
 
-use super::{Amounts, TOTAL, as_plugin, needs_cluster_prices, token_limit};
+use super::{Amounts, TOTAL, as_plugin, needs_cluster_prices, parse_amount, token_limit};
 use crate::{budgets::Period, router::models::Resolved};
 
 /// What [`Amounts`] with only a total take.
@@ -27,6 +31,8 @@ pub struct CompiledBudget {
     pub name: Arc<str>,
     /// Whether it only records what it would do.
     pub is_shadow: bool,
+    /// Whether its amounts are requests, and not dollars.
+    pub counts_requests: bool,
     pub(super) has_total: bool,
     pub(super) has_caps: bool,
     /// See [`super::TokenLimit::needs_cluster_prices`].
@@ -65,7 +71,7 @@ struct Lazy {
 
 /// What can be told of a limit without compiling it.
 pub struct Outline {
-    /// In millionths of a dollar.
+    /// In the Budget's [`super::unit`].
     pub limit: u64,
     /// The name of the current period.
     pub period: String,
@@ -78,8 +84,8 @@ impl Lazy {
         Some(Self {
             row,
             revision,
-            total: parse_dollars(&spec.total)?,
-            period: token_limit::period(&as_plugin("", spec, ""), "").ok()?,
+            total: parse_amount(spec, &spec.total)?,
+            period: token_limit::period(&as_plugin("", spec), "").ok()?,
             first_warning: spec.warn_at.iter().map(|percent| *percent as u8).min(),
         })
     }
@@ -114,6 +120,7 @@ impl CompiledBudget {
             subject_name: if *name == *subject_name { name.clone() } else { subject_name.into() },
             name,
             is_shadow: spec.is_shadow,
+            counts_requests: counts_requests(spec),
             has_total: !spec.total.is_empty(),
             has_caps,
             needs_cluster_prices: needs_cluster_prices(spec),

@@ -9,7 +9,10 @@ use octelium_policy::compile_each;
 use smallvec::SmallVec;
 
 use super::{CompiledBudget, Spender};
-use crate::{router::Route, sessions::SessionEntry};
+use crate::{
+    router::{Route, metering::Filter},
+    sessions::SessionEntry,
+};
 
 /// Each list is ordered by name, so that all nodes name the same Budget in a refusal.
 type Lists = OrdMap<Arc<str>, SmallVec<[Arc<CompiledBudget>; 1]>>;
@@ -40,6 +43,23 @@ impl PartialEq for Selected<'_> {
     }
 }
 
+/// What a metered request can be charged for.
+#[derive(Clone, Copy)]
+pub struct Charges<'a> {
+    /// Whether it costs money. Otherwise only Budgets in requests count it.
+    pub is_priced: bool,
+    /// The name that it asks for, if it is a call to a model.
+    pub model: Option<&'a str>,
+}
+
+/// A request, as the Budgets of one unit see it.
+#[derive(Clone, Copy)]
+struct Query<'a> {
+    counts_requests: bool,
+    covers_model: &'a dyn Fn(&CompiledBudget) -> bool,
+    may_be_lent: bool,
+}
+
 /// All Budgets. A clone shares its memory.
 #[derive(Clone, Default)]
 pub struct Index {
@@ -52,6 +72,13 @@ pub struct Index {
     by_service: Lists,
     /// How often each name of a model is listed.
     models: OrdMap<String, usize>,
+    /// How often each Service is listed.
+    services: OrdMap<String, usize>,
+    /// How many Budgets count requests, and how many of those list neither Services nor models.
+    of_requests: usize,
+    of_all_requests: usize,
+    /// The Services whose requests they may have metered.
+    pub(crate) metered: Filter,
 }
 
 impl Index {
@@ -94,26 +121,80 @@ impl Index {
         self.models.keys().map(String::as_str)
     }
 
-    /// As [`Self::select_for`], where no request has chosen a configuration.
+    /// Whether a Budget has the Service with this full name in its `services`.
+    pub fn lists_service(&self, service: &str) -> bool {
+        self.services.contains_key(service)
+    }
+
+    /// The Budgets in dollars of [`Self::select_metered`] for a call to a model.
     pub fn select<'a>(
         &'a self,
         session: Option<&'a SessionEntry>,
         route: &'a Route,
         model: &str,
     ) -> (&'a str, Vec<Selected<'a>>) {
+        let (payer, mut found) = self.select_metered(session, route, Charges { is_priced: true, model: Some(model) });
+        found.retain(|it| !it.budget.counts_requests);
+        (payer, found)
+    }
+
+    /// As [`Self::select_for`], where no request has chosen a configuration.
+    pub fn select_metered<'a>(
+        &'a self,
+        session: Option<&'a SessionEntry>,
+        route: &'a Route,
+        Charges { is_priced, model }: Charges<'_>,
+    ) -> (&'a str, Vec<Selected<'a>>) {
+        let spender = Spender::of(session, route, model.unwrap_or_default());
+        let Some(model) = model else { return self.select_for_api(spender, route, is_priced) };
+
         let may_be_lent = route.models().filter_map(|models| models.find(model)).any(|it| it.has_lent_target());
         let covers =
             |budget: &CompiledBudget| budget.covers_name(model) || route.resolve(model).any(|it| budget.lists(&it));
-        self.select_for(Spender::of(session, route, model), route, &covers, may_be_lent)
+        let (payer, mut found) = self.select_for(spender, route, &covers, may_be_lent);
+        found.retain(|it| is_priced || it.budget.counts_requests);
+        (payer, found)
     }
 
-    /// The Group that pays for a request unless a team does, and the Budgets that count it, the narrowest first.
+    /// As [`Self::select_for`], for a request that is no call to a model.
+    pub fn select_for_api<'a>(
+        &'a self,
+        spender: Spender<'a>,
+        route: &Route,
+        is_priced: bool,
+    ) -> (&'a str, Vec<Selected<'a>>) {
+        let covers_model = &|budget: &CompiledBudget| budget.models().is_empty();
+        match is_priced {
+            true => self.select_for(spender, route, covers_model, false),
+            false => {
+                self.select_unit(spender, route, Query { counts_requests: true, covers_model, may_be_lent: false })
+            }
+        }
+    }
+
+    /// The Group that pays for a request unless a team does, and the Budgets that count it. Those in dollars come first, and
+    /// within a unit the narrowest.
     pub fn select_for<'a>(
         &'a self,
-        Spender { session, team }: Spender<'a>,
+        spender: Spender<'a>,
         route: &Route,
         covers_model: &dyn Fn(&CompiledBudget) -> bool,
         may_be_lent: bool,
+    ) -> (&'a str, Vec<Selected<'a>>) {
+        let query = Query { counts_requests: false, covers_model, may_be_lent };
+        let (payer, mut found) = self.select_unit(spender, route, query);
+        // Each unit chooses by itself, or a total in requests would be a way out of one in dollars.
+        if self.of_requests > 0 {
+            found.extend(self.select_unit(spender, route, Query { counts_requests: true, ..query }).1);
+        }
+        (payer, found)
+    }
+
+    fn select_unit<'a>(
+        &'a self,
+        Spender { session, team }: Spender<'a>,
+        route: &Route,
+        Query { counts_requests, covers_model, may_be_lent }: Query<'_>,
     ) -> (&'a str, Vec<Selected<'a>>) {
         if self.by_name.is_empty() {
             return (session.map_or("", |session| session.payer(|_| false).group), Vec::new());
@@ -123,7 +204,11 @@ impl Index {
         let counts = move |budget: &&Arc<CompiledBudget>| {
             let is_paid_by_owner = budget.owner().is_none_or(|owner| Some(owner) == team);
             let trusts_prices = !is_at_team || may_be_lent || !budget.needs_cluster_prices;
-            is_paid_by_owner && trusts_prices && budget.covers_service(service) && covers_model(budget)
+            budget.counts_requests == counts_requests
+                && is_paid_by_owner
+                && trusts_prices
+                && budget.covers_service(service)
+                && covers_model(budget)
         };
         let covering = |lists: &'a Lists, name: &str| lists.get(name).into_iter().flatten().filter(counts);
         let of_team = || team.into_iter().flat_map(|team| covering(&self.by_team, team));
@@ -179,9 +264,22 @@ impl Index {
 
     /// Adds a Budget to the lists that it belongs in, or takes it out.
     fn set_listed(&mut self, budget: &Arc<CompiledBudget>, is_listed: bool) {
-        for model in budget.models() {
-            let count = self.models.remove(model).unwrap_or(0).saturating_add_signed(if is_listed { 1 } else { -1 });
-            self.models.extend((count > 0).then(|| (model.clone(), count)));
+        let change = if is_listed { 1 } else { -1 };
+        count(&mut self.models, budget.models(), change);
+
+        let before = (self.services.len(), self.of_all_requests > 0);
+        count(&mut self.services, budget.services(), change);
+        if budget.counts_requests {
+            self.of_requests = self.of_requests.saturating_add_signed(change);
+            if budget.services().is_empty() && budget.models().is_empty() {
+                self.of_all_requests = self.of_all_requests.saturating_add_signed(change);
+            }
+        }
+        if before != (self.services.len(), self.of_all_requests > 0) {
+            self.metered = match self.of_all_requests {
+                0 => Filter::of(self.services.keys().map(String::as_str)),
+                _ => Filter::ALL,
+            };
         }
 
         let own = vec![budget.subject_name.clone()];
@@ -206,6 +304,13 @@ impl Index {
                 lists.remove(&name);
             }
         }
+    }
+}
+
+fn count(counts: &mut OrdMap<String, usize>, names: &[String], change: isize) {
+    for name in names {
+        let count = counts.remove(name).unwrap_or(0).saturating_add_signed(change);
+        counts.extend((count > 0).then(|| (name.clone(), count)));
     }
 }
 

@@ -14,7 +14,7 @@ pub fn of_task(task: &Task) -> Option<Arc<TokenLimit>> {
     if task.budget.is_empty() {
         return None;
     }
-    let block = as_plugin("", &Spec { is_ceiling: task.is_ceiling, ..Spec::default() }, "0");
+    let block = as_plugin("", &Spec { is_ceiling: task.is_ceiling, ..Spec::default() });
     let total = TokenLimit::compile(&Plugin::default(), &block, "").expect("the defaults of a Budget are valid");
     // Headers have it as a string of a structured field (RFC 9651 §3.3.3).
     let name = task.name.replace(|sign| !matches!(sign, ' '..='~') || matches!(sign, '"' | '\\'), "?");

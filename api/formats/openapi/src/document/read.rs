@@ -171,6 +171,7 @@ impl<'v> Reader<'v, '_> {
             summary: text_of(inherited("summary")),
             description: text_of(inherited("description")),
             is_deprecated: operation["deprecated"] == true,
+            sunset: text_of(&operation["x-sunset"]),
             template,
             parameters,
             body: body.transpose()?.flatten(),

@@ -78,7 +78,8 @@ pub(crate) async fn services(cluster: &mut Cluster, arguments: &Arguments) -> an
             output::warning(&format!("only the wildcard `{entry}` serves `{model}`{hint}"));
         }
         if !model.ends_with('*') {
-            Box::pin(check_prices(cluster, service, model, arguments.has("budget"))).await?;
+            let has_dollars = arguments.list("budget").iter().any(|amount| !amount.contains("request"));
+            Box::pin(check_prices(cluster, service, model, has_dollars)).await?;
         }
     }
 
@@ -132,7 +133,7 @@ fn models(spec: &Spec) -> impl Iterator<Item = &ModelRoute> {
     llm::written_blocks(spec).flat_map(|(_, block)| &block.models)
 }
 
-/// Under a Budget, the gateway skips the targets that have no price.
+/// Under a Budget in dollars, the gateway skips the targets that have no price.
 async fn check_prices(cluster: &mut Cluster, chosen: &Candidate, model: &str, has_budget: bool) -> anyhow::Result<()> {
     let (service, Some(spec), Some(entry)) = (chosen.name.as_str(), &chosen.spec, chosen.entry(model)) else {
         return Ok(());

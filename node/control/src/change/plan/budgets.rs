@@ -9,7 +9,7 @@ use jiff::{Timestamp, tz::Offset};
 use octelium_actors::login;
 use octelium_api::{
     Kind, Object,
-    budget::{Subject, last_day},
+    budget::{Subject, counts_requests, last_day},
     core::{User, budget::Spec},
     kubernetes, name,
     team::Team,
@@ -164,6 +164,7 @@ pub(super) fn restart(old: &Spec, new: &Spec) -> Option<String> {
     let [old_zone, new_zone] = [old, new].map(|spec| if spec.zone.is_empty() { "UTC" } else { &spec.zone });
     let has_holder = |spec: &Spec| !matches!(Subject::of(spec), Subject::Everyone | Subject::Group(_));
     let changes = [
+        ("unit", counts_requests(old) != counts_requests(new)),
         ("every", old.every != new.every),
         ("zone", old_zone != new_zone),
         ("isShadow", old.is_shadow != new.is_shadow),

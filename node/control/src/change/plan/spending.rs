@@ -1,6 +1,9 @@
 //! What a change does to the accounts of Budgets' totals.
 
-use octelium_actors::{budgets::Claim, router::models::budget::Amounts};
+use octelium_actors::{
+    budgets::Claim,
+    router::models::budget::{Amounts, parse_amount},
+};
 use octelium_api::{
     Kind, Object,
     budget::{Subject, ledger_uid},
@@ -10,7 +13,6 @@ use octelium_consensus::{
     RESETS_MAX, Write,
     state::budgets::{Posting, Spending},
 };
-use octelium_llm::price::parse_dollars;
 
 use super::{
     Plan, Put, Step,
@@ -32,7 +34,7 @@ impl Plan {
             }
 
             let Posting { name, limit, .. } = self.total_account(&put.object, |kind, name| self.by_name(kind, name))?;
-            Some(Spending::new(name, limit, parse_dollars(&spent.amount)?))
+            Some(Spending::new(name, limit, parse_amount(spec, &spent.amount)?))
         };
         self.puts().filter_map(of_put).collect()
     }

@@ -10,7 +10,7 @@ use octelium_consensus::{
     State, Write,
     state::{
         Import,
-        budgets::Spending,
+        budgets::{Spending, Unit},
         usage::{Block, Source},
     },
 };
@@ -38,16 +38,26 @@ pub fn source_of(state: &State) -> Source {
 #[derive(Default)]
 pub struct Ledger {
     pub usage: BTreeMap<Source, Batches<Block>>,
-    pub spending: Batches<Spending>,
+    spending: Batches<Spending>,
+    /// One of the accounts in requests, which need a higher level. They outlast their Budgets, so no resource may show that.
+    in_requests: Option<Spending>,
     pub stored: Batches<Key>,
 }
 
 impl Ledger {
+    pub fn add_spending(&mut self, spending: Spending) {
+        self.spending.push(&spending);
+        if spending.name.unit() == Unit::Requests {
+            self.in_requests = Some(spending);
+        }
+    }
+
     /// Refuses a restore that the cluster's level would stop halfway.
     pub async fn check(&self, inner: &Inner, head: &Head) -> Result<(), Rejection> {
+        let sample = Import { spending: Vec::from_iter(self.in_requests.clone()), ..Import::default() };
         match self.is_missing(&inner.store.state(), head) {
             false => Ok(()),
-            true => upgrade::check_for(&inner.store.replica, &[Write::Import(Import::default())]).await,
+            true => upgrade::check_for(&inner.store.replica, &[Write::Import(sample)]).await,
         }
     }
 

@@ -326,7 +326,7 @@ impl Contents {
             Content::Key(key) if key.name.starts_with(keyspace::STORED) => self.ledger.stored.push(&key),
             Content::Key(Key { name, .. }) if name.starts_with(keyspace::IMPORTED_KEYS) => self.imported.push(name),
             Content::Key(Key { name, key }) => self.keys.push((name, Zeroizing::new(key))),
-            Content::Spending(spending) => self.ledger.spending.push(&spending),
+            Content::Spending(spending) => self.ledger.add_spending(spending),
             Content::Usage(block) => self.ledger.usage.entry(block.source.clone()).or_default().push(&block),
             Content::Head(_) | Content::Resource(_) | Content::End(_) => {}
         }

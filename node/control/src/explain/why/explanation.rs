@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use octelium_actors::{
     access,
-    router::{Access, Choice, EffectiveConfig, Route, Scheme},
+    router::{Access, Choice, EffectiveConfig, Route, Scheme, models::budget::Charges},
     sessions::{limits, table::key_of},
 };
 use octelium_api::{
@@ -134,10 +134,21 @@ impl Case {
         }
     }
 
-    /// A sentence about the Budgets that would count a sample for this model.
-    fn budgets(&self, model: &str, censor: &mut Censor<'_>) -> Option<String> {
-        let (routes, route) = self.routes.as_ref().zip(self.route.as_ref()).filter(|_| !model.is_empty())?;
-        let (_, mut budgets) = routes.budgets.select(self.session.as_deref(), route, model);
+    /// A sentence about the Budgets that would count a sample.
+    fn budgets(&self, all: &Explanation, censor: &mut Censor<'_>) -> Option<String> {
+        let (routes, route) = self.routes.as_ref().zip(self.route.as_ref())?;
+        let model = Some(all.model.as_str()).filter(|model| !model.is_empty());
+        let is_free = (route.llm.is_some() && model.is_none()) || (route.mcp.is_some() && all.mcp_name.is_empty());
+        if is_free {
+            return None;
+        }
+
+        let session = self.session.as_deref();
+        let charges = Charges { is_priced: model.is_none() && route.has_price(), model };
+        let (_, mut budgets) = routes.budgets.select_metered(session, route, charges);
+        if let Some(model) = model {
+            budgets.extend(routes.budgets.select(session, route, model).1);
+        }
         budgets.dedup_by_key(|it| &it.budget.name);
         let shown =
             budgets.iter().map(|it| it.budget).filter(|it| !it.is_shadow && censor.shows_named("Budget", &it.name));
@@ -174,7 +185,8 @@ impl Case {
         if let Some(config) = seen.config.as_ref().filter(|_| goes_on && censor.shows("Service")) {
             (all.config, all.upstreams) = (config.name.to_string(), self.upstreams(config, &all.model));
             all.notes.extend(self.route.as_ref().and_then(|route| not_run(route, config)));
-            all.notes.extend(self.budgets(&all.model, censor));
+            let budgets = self.budgets(all, censor);
+            all.notes.extend(budgets);
         }
         if let Some(answer) = &seen.answer {
             all.notes.push(format!("The gateway answers it itself, with the status {}.", answer.status));

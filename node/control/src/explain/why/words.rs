@@ -371,6 +371,11 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
             format!("The budget of task `{task}` has too little left."),
             "It never renews. Start a new task, with a higher `--budget` if the work needs it.".to_owned(),
         ),
+        Code::BudgetExceeded if all.model.is_empty() && all.call.iter().all(|call| call.budgets.is_empty()) => (
+            Cause::Budget,
+            format!("{} is used up.", the("budget")),
+            "See what is used with `octeliumctl get budgets`. Wait until it renews, or raise it.".to_owned(),
+        ),
         Code::BudgetExceeded => (
             Cause::Budget,
             format!("{} has too little left.", the("budget")),

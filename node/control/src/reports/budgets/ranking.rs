@@ -3,13 +3,10 @@
 use std::{collections::HashSet, sync::Arc};
 
 use octelium_actors::router::models::budget::{CompiledBudget, USER, total_key};
-use octelium_api::{
-    budget,
-    control::{RateLimit, rate_limit::Unit},
-};
+use octelium_api::{budget, control::RateLimit};
 
 use super::{Count, Moment};
-use crate::reports::rate_limits::fullness;
+use crate::reports::rate_limits::{fullness, shown_unit};
 
 /// The keys of amounts that nobody has used yet.
 const EACH_USER: &str = "user:*";
@@ -131,7 +128,7 @@ impl Moment {
             limit: count.limit,
             used: count.spent,
             held: count.held,
-            unit: Unit::MicroDollars.into(),
+            unit: shown_unit(terms.unit).into(),
             period: terms.period.name_at(self.unix_nanos),
             warn_at: terms.warn_at.iter().copied().map(u32::from).collect(),
             team: count.budget.limited_team().unwrap_or_default().to_owned(),

@@ -62,6 +62,7 @@ pub(crate) async fn release(
         let total = match account.name.unit() {
             Unit::Tokens => &mut done.tokens,
             Unit::MicroDollars => &mut done.micro_dollars,
+            Unit::Requests => &mut done.requests,
         };
         *total = total.saturating_add(freed);
         done.count += u64::from(freed > 0);

@@ -26,7 +26,7 @@ pub fn of(kind: Kind) -> (&'static str, &'static str) {
             "spec:\n  type: AUTH_TOKEN\n  user: my-user.TEAM\n",
         ),
         Kind::Budget => (
-            "A Budget limits what a person, key, Group or team spends on models.",
+            "A Budget limits the cost or the number of the requests of a person, key, Group or team.",
             "spec:\n  for:\n    user: my-user.TEAM\n  every: MONTH\n  total: 100   # dollars\n",
         ),
         Kind::Secret => (

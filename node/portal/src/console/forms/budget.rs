@@ -2,7 +2,7 @@
 
 use octelium_api::{
     Kind, Object,
-    budget::Subject,
+    budget::{Subject, counts_requests},
     core::{Budget, budget::Spec, service::spec::config::llm::plugin::token_rate_limit::calendar::Every},
     portable,
 };
@@ -60,7 +60,7 @@ async fn create(console: &Console) -> Outcome {
         place.all.teams.clear();
     }
     let lead =
-        "A budget limits what calls to models may cost. Once it is spent, they are refused until the next period.";
+        "A budget limits the cost or the number of requests. Once it is spent, they are refused until the next period.";
     let mut form = Form::new(console, "Set a budget", "Set the budget", lead).at(&place);
     if !form.is_sent()
         && let Some(name) = existing(console, &place, (member, &subject)).await
@@ -169,8 +169,12 @@ async fn change(console: &Console, name: &str) -> Outcome {
 
 /// Adds the fields that show `spec`, and returns the chosen Services. The noun has no exceptions, so those are changed in `spec`.
 fn add_amounts(form: &mut Form<'_>, guided: &mut Guided, spec: &mut Spec) -> Vec<String> {
-    let field = Field::text("total", "Amount in US dollars").conditional().hint("For all its calls together.");
-    let total = form.add_dollars(field.value(&spec.total));
+    let field = Field::select("unit", "Counts", [("dollars", "US dollars"), ("requests", "Requests")]);
+    let field = field.hint("Dollars count at models, and at Services with a price. A new unit starts a new count.");
+    let is_requests = form.add(field.value(if counts_requests(spec) { "requests" } else { "" })) == "requests";
+
+    let field = Field::text("total", "Amount").conditional().hint("For all its calls together.");
+    let total = add_amount(form, field.value(&spec.total), is_requests);
     let every = if spec.every() == Every::Unset { "" } else { spec.every().as_str_name() };
     let every = form.add(period().value(every));
 
@@ -184,24 +188,25 @@ fn add_amounts(form: &mut Form<'_>, guided: &mut Guided, spec: &mut Spec) -> Vec
     guided.omit(&["warn-at"]);
 
     let field = Field::text("per-user", "Amount for each person or program").value(&spec.per_user);
-    let per_user = form.add_dollars(field.rare_if(spec.per_user.is_empty()));
+    let per_user = add_amount(form, field.rare_if(spec.per_user.is_empty()), is_requests);
     for exception in spec.exceptions.iter_mut().take(EXCEPTIONS_MAX) {
         let field = Field::text(&format!("exception-{}", exception.user), &format!("Amount for {}", exception.user));
         let until = if exception.until.is_empty() { String::new() } else { format!(" until {}", exception.until) };
         let hint = format!("It replaces the amount for each person{until}. Leave it empty to end this exception.");
-        exception.amount = form.add_dollars(field.value(&exception.amount).hint(&hint));
+        exception.amount = add_amount(form, field.value(&exception.amount).hint(&hint), is_requests);
     }
     spec.exceptions.retain(|exception| !exception.amount.is_empty());
     let field = Field::text("per-end-user", "Amount for each end user").value(&spec.per_end_user);
     let field = field.hint("For each customer that a program names in its calls.");
-    let per_end_user = form.add_dollars(field.rare_if(spec.per_end_user.is_empty()));
+    let per_end_user = add_amount(form, field.rare_if(spec.per_end_user.is_empty()), is_requests);
 
     let limits = [("total", total), ("per-user", per_user), ("per-end-user", per_end_user)];
-    if limits.iter().all(|(_, dollars)| dollars.is_empty()) {
+    if limits.iter().all(|(_, number)| number.is_empty()) {
         form.refuse("total", "fill this in");
     }
-    for (setting, dollars) in limits {
-        guided.replace(setting, setting, amount(&dollars, &every));
+    for (setting, number) in limits {
+        let limit = if is_requests { format!("{number}requests/{every}") } else { format!("${number}/{every}") };
+        guided.replace(setting, setting, (!number.is_empty()).then_some(limit));
     }
 
     let field = Field::text("services", "Only for these Services").value(&spec.services.join(", "));
@@ -217,6 +222,21 @@ fn add_amounts(form: &mut Form<'_>, guided: &mut Guided, spec: &mut Spec) -> Vec
     let models = if typed == spec.models.join(", ") { spec.models.clone() } else { access::list(&typed) };
     guided.replace("model", "models", models);
     services
+}
+
+/// Returns the number as the API takes it; empty if nothing was entered.
+fn add_amount(form: &mut Form<'_>, field: Field, is_requests: bool) -> String {
+    if !is_requests {
+        return form.add_dollars(field);
+    }
+
+    let name = field.name.clone();
+    let text = form.add(field);
+    let count = octelium_api::amount::count(&text);
+    if count.is_none() && !text.is_empty() {
+        form.refuse(&name, "write requests as a whole number, such as `10000` or `10k`");
+    }
+    count.map(|count| count.to_string()).unwrap_or_default()
 }
 
 async fn finish(mut form: Form<'_>, name: &str) -> Outcome {

@@ -50,8 +50,16 @@ impl Budget {
 
     /// With the amounts of a list.
     pub fn among(budget: &RateLimit, money: Dollars) -> Self {
-        let is_money = budget.unit() == Unit::MicroDollars;
-        let amount = |amount| if is_money { money.text(amount) } else { chart::count(amount) };
+        let amount = |amount| match budget.unit() {
+            Unit::MicroDollars => money.text(amount),
+            Unit::Tokens => chart::count(amount),
+            Unit::Requests => words::number(amount),
+        };
+        let unit = match budget.unit() {
+            Unit::MicroDollars => "",
+            Unit::Tokens => " tokens",
+            Unit::Requests => " requests",
+        };
         let (owner_kind, owner, link) = owner(budget);
         Self {
             name: budget::name_of(&budget.plugin).unwrap_or(&budget.plugin).to_owned(),
@@ -60,7 +68,7 @@ impl Budget {
             link,
             service: words::service(&budget.service).to_owned(),
             used: amount(budget.used),
-            limit: amount(budget.limit) + if is_money { "" } else { " tokens" },
+            limit: amount(budget.limit) + unit,
             left: amount(budget.limit.saturating_sub(budget.used)),
             period: match budget.period.as_str() {
                 "" => {

@@ -4,7 +4,9 @@ use askama::Template;
 use futures_util::future::join_all;
 use octelium_api::{
     Kind, Object,
-    control::{ListRateLimitsRequest, RateLimit, RateLimitSelector, SetLockRequest, SummarizeUsageRequest},
+    control::{
+        ListRateLimitsRequest, RateLimit, RateLimitSelector, SetLockRequest, SummarizeUsageRequest, rate_limit::Unit,
+    },
     core::{
         ListCredentialOptions, ListNamespaceOptions, ListServiceOptions, ListUserOptions, Namespace, NamespaceList,
         namespace::spec::{Team, team::Members},
@@ -70,7 +72,8 @@ pub(crate) async fn list(console: &Console) -> Outcome {
     };
     let budget = |name: &str| limits.iter().flatten().find(|one| is_total_of(one, name));
     let names = list.items.iter().map(name_of);
-    let money = Dollars::fitting(names.flat_map(|name| [spent(name), budget(name).map_or(0, |budget| budget.limit)]));
+    let dollars = |budget: &RateLimit| if budget.unit() == Unit::MicroDollars { budget.limit } else { 0 };
+    let money = Dollars::fitting(names.flat_map(|name| [spent(name), budget(name).map_or(0, dollars)]));
     let row = |namespace: &Namespace| {
         let (name, owners) = (name_of(namespace), settings(namespace).and_then(|team| team.owners.as_ref()));
         TeamRow {

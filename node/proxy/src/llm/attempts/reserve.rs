@@ -9,7 +9,7 @@ use crate::{
         budgets::{self, Admission},
         meter::Account,
     },
-    respond::{Code, Rejection},
+    respond::Rejection,
 };
 
 impl Attempts {
@@ -59,11 +59,7 @@ impl Attempts {
         if Box::pin(self.proxy.views.usage.journaled()).await || strictest.allows_unavailable() {
             return Ok(());
         }
-        let cause = format!(
-            "the budget `{}` needs the node's journal, which can't be written; check its disk",
-            strictest.plugin
-        );
         self.call.report.borrow_mut().is_refused_by_budget = true;
-        Err(Rejection::new(Code::RateLimitUnavailable, cause))
+        Err(crate::budgets::needs_journal(strictest))
     }
 }

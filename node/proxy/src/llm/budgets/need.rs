@@ -46,6 +46,7 @@ impl<'a> Need<'a> {
         // Only what is free needs nothing, and so passes a budget that is spent.
         match (limit.is_money(), is_ceiling) {
             (false, _) if candidate.coverage.is_exempt_from(limit) => 0,
+            (false, _) if limit.counts_requests() => 1,
             (false, _) => tokens(limit.scope, input, output).max(tokens(limit.scope, 1, self.choices).min(1)),
             (true, _) if quote.is_free() || !candidate.coverage.has(limit) => 0,
             (true, false) => quote.media_cost().or_else(|| quote.most(input, output)).unwrap_or(u64::MAX).max(1),

@@ -108,7 +108,7 @@ fn add_budget(info: &mut Value, cx: ModelContext<'_>, session: &SessionEntry, su
             accounts.push((limit.clone(), used));
         });
     }
-    accounts.retain(|(limit, _)| !limit.is_hidden(Some(session), route, ""));
+    accounts.retain(|(limit, _)| limit.is_money() && !limit.is_hidden(Some(session), route, ""));
 
     let tightest = accounts.iter().min_by_key(|(limit, used)| limit.budget.limit.saturating_sub(*used));
     let limit = tightest.map(|(limit, _)| &**limit);

@@ -95,7 +95,7 @@ impl Estimator<'_> {
     /// What it is charged if the node crashes before the next update. A ceiling must not miss what is written until then.
     pub fn charge_after_crash(&self) -> Charge {
         let (prompt, so_far) = (&self.account.prompt, self.output_so_far());
-        if !self.limits().any(|limit| limit.budget.is_ceiling) {
+        if !self.limits().any(|limit| limit.needs_bound()) {
             return self.charge_for(so_far);
         }
         let ahead =
@@ -211,7 +211,7 @@ impl Estimator<'_> {
     }
 
     fn has_ceiling_on(&self, scope: Scope) -> bool {
-        self.limits().any(|limit| limit.budget.is_ceiling && [Scope::Unset, Scope::Total, scope].contains(&limit.scope))
+        self.limits().any(|limit| limit.needs_bound() && [Scope::Unset, Scope::Total, scope].contains(&limit.scope))
     }
 
     /// The most output for one choice.

@@ -1,6 +1,6 @@
 //! Which Budgets count a call. One that lists models counts only the attempts that those models serve.
 
-use std::{cell::Cell, rc::Rc, sync::Arc};
+use std::{cell::Cell, sync::Arc};
 
 use octelium_actors::router::{
     aliases::Serving,
@@ -11,11 +11,8 @@ use octelium_actors::router::{
 };
 use octelium_policy::{Budget, Context};
 
-use super::{Candidate, Limits};
-use crate::{
-    llm::ModelContext,
-    respond::{Code, Rejection},
-};
+use super::Candidate;
+use crate::{budgets::Limits, llm::ModelContext};
 
 /// Which of a call's limits count an attempt at one target.
 #[derive(Clone)]
@@ -120,32 +117,4 @@ impl<'a> Spending<'a> {
 
 fn without<'a>(budgets: &[Selected<'a>], known: &[Selected<'a>]) -> Vec<Selected<'a>> {
     budgets.iter().copied().filter(|budget| !known.contains(budget)).collect()
-}
-
-/// The real limits and the shadows that a caller has from its tasks and from these Budgets.
-pub(super) fn limits_of(
-    budgets: &[Selected<'_>],
-    spender: Spender<'_>,
-    end_user: &str,
-    unix_nanos: i64,
-) -> Result<(Limits, Limits), Rejection> {
-    let (mut real, mut shadows) = (Limits::new(), Limits::new());
-    // These come first, or a Budget that is spent too would promise a renewal.
-    for task in spender.session.into_iter().flat_map(|session| session.tasks()).rev() {
-        real.extend(task.limit.as_ref().map(|limit| (limit.clone(), Rc::from(&*task.id))));
-    }
-    for &Selected { budget, portion } in budgets {
-        let limits = if budget.is_shadow { &mut shadows } else { &mut real };
-        match &*budget.amounts() {
-            Some(amounts) => {
-                amounts.select(portion, spender, end_user, unix_nanos, |it, key| limits.push((it.clone(), key.into())))
-            }
-            None if budget.is_shadow => {}
-            None => {
-                let cause = format!("Budget `{}` is invalid on this node, whose log says why", budget.name);
-                return Err(Rejection::new(Code::ConfigInvalid, cause));
-            }
-        }
-    }
-    Ok((real, shadows))
 }

@@ -168,7 +168,7 @@ impl Estimate {
 fn unread(plan: &Plan, candidate: &Candidate, endpoint: Endpoint) -> Sums {
     let (prompt, averages, quote) = (&plan.prompt, &plan.model.averages, candidate.quote(&plan.prompt));
     let maximum = candidate.output_max.unwrap_or(OUTPUT_DEFAULT);
-    let (input_tokens, each, options) = match plan.limits.iter().any(|(limit, _)| limit.budget.is_ceiling) {
+    let (input_tokens, each, options) = match plan.limits.iter().any(|(limit, _)| limit.needs_bound()) {
         true => (quote.input_bound(), quote.output_bound(maximum), prompt.options.dearest()),
         false => (averages.input(prompt.estimate), averages.output().min(maximum), prompt.options),
     };

@@ -1,0 +1,50 @@
+//! Holds a metered request to its [shadow](crate::decision::shadow) Budgets.
+
+use std::{cell::Cell, rc::Rc, sync::Arc};
+
+use octelium_actors::router::models::TokenLimit;
+use octelium_plugins::shadow::SUFFIX;
+
+use super::{claim, refuse};
+use crate::{
+    RouteContext,
+    budgets::Demand,
+    decision::shadow::{Kind, Shadows},
+    exchange::Exchange,
+    plugins,
+};
+
+/// Each trial has the request's amount, a limit and the key of its account. Returns where the request notes whether it counts.
+pub(super) fn start(
+    RouteContext { proxy, route, .. }: RouteContext<'_>,
+    exchange: &mut Exchange,
+    trials: Vec<(u64, Arc<TokenLimit>, Rc<str>)>,
+    unix_nanos: i64,
+) -> Rc<Cell<bool>> {
+    let owner = plugins::owner(route, exchange.session(), &exchange.request).of_shadow(true);
+    let shadows = Shadows::of(proxy, exchange, route);
+    let counts = Rc::new(Cell::new(false));
+
+    for (needed, limit, key) in trials {
+        let name = limit.budget.plugin.trim_end_matches(SUFFIX).into();
+        let proxy = proxy.clone();
+        let route = route.clone();
+        let own = shadows.clone();
+        let counts = counts.clone();
+        shadows.spawn(Kind::Budget, name, async move {
+            let claim = claim(&route, &limit, &key, needed, unix_nanos);
+            match proxy.views.budgets.reserve(&limit.budget, &claim, proxy.budget_wait, owner).await {
+                Ok(hold) => {
+                    own.ended().await;
+                    hold.settle(if counts.get() { needed } else { 0 });
+                    None
+                }
+                Err(refused) => {
+                    let demand = Demand { limit: &limit, needed, is_hidden: false, unix_nanos };
+                    Some(refuse(&proxy, &demand, refused).0.into())
+                }
+            }
+        });
+    }
+    counts
+}
