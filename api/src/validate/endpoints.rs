@@ -9,7 +9,7 @@ use crate::{
         config::{
             Upstream,
             upstream::{
-                Type,
+                CircuitBreaker, Type,
                 loadbalance::{Endpoint, GrpcHealthCheck},
             },
         },
@@ -25,12 +25,17 @@ const CHECK_THRESHOLD_MAX: u32 = 100;
 const CHECK_STATUSES_MAX: usize = 64;
 const CHECK_HEADERS_MAX: usize = 16;
 const CHECK_INTERVALS: RangeInclusive<Duration> = duration::MIN..=Duration::from_secs(60);
+const BREAKER_FAILURES_MAX: u32 = 1000;
+const BREAKER_TRIALS_MAX: u32 = 100;
+const BREAKER_PAUSES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
 
 pub(super) fn check(path: &str, endpoints: &[Endpoint], parse: url::Parse, report: &mut Report) {
     if endpoints.is_empty() {
         report.add(path, "missing: at least one upstream");
     } else if endpoints.iter().all(|endpoint| endpoint.weight == Some(0)) {
         report.add(path, "all weights are 0; to stop all traffic, set `spec.isDisabled`");
+    } else if endpoints.iter().all(|endpoint| endpoint.is_standby) {
+        report.add(path, "all are standbys; at least one endpoint must be without `isStandby`");
     }
     if !report.count(path, endpoints.len(), ENDPOINTS_MAX) {
         return;
@@ -112,6 +117,22 @@ pub(super) fn http_health_check(path: &str, upstream: &Upstream, report: &mut Re
         for (name, value) in &check.headers {
             headers::of_check(&format!("{path}.headers.{name}"), name, value, report);
         }
+    }
+}
+
+pub(super) fn circuit_breaker(path: &str, breaker: &CircuitBreaker, report: &mut Report) {
+    for (member, number, max) in [
+        ("failures", breaker.failures, BREAKER_FAILURES_MAX),
+        ("trialRequests", breaker.trial_requests, BREAKER_TRIALS_MAX),
+    ] {
+        if number > max {
+            report.add(&format!("{path}.{member}"), format!("is {number}; at most {max}"));
+        }
+    }
+    if let Some(pause) = &breaker.open_for
+        && !duration::to_std(pause).is_some_and(|pause| BREAKER_PAUSES.contains(&pause))
+    {
+        report.add(&format!("{path}.openFor"), "must be from 1 second to 10 minutes");
     }
 }
 

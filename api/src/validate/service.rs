@@ -240,6 +240,9 @@ fn check_config(path: &str, config: &Config, mode: Mode, spec: &Spec, report: &m
         }
         super::affinity::check(&format!("{path}.upstream.affinity"), config, spec, report);
         endpoints::http_health_check(&format!("{path}.upstream.healthCheck"), upstream, report);
+        if let Some(breaker) = &upstream.circuit_breaker {
+            endpoints::circuit_breaker(&format!("{path}.upstream.circuitBreaker"), breaker, report);
+        }
         if let Some((member, text)) = config::sticky_to(config) {
             access::expression(&format!("{path}.{member}"), text, access::EXPRESSION_BYTES_MAX, report);
         }
