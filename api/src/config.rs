@@ -99,6 +99,8 @@ pub struct UpstreamUrl<'c> {
     pub user: &'c str,
     /// Its share of the requests, relative to the others.
     pub weight: u32,
+    /// Whether it gets requests only while no other can serve them.
+    pub is_standby: bool,
 }
 
 /// The upstreams of a configuration. `path` is that of the configuration.
@@ -106,7 +108,8 @@ pub fn upstream_urls<'c>(config: &'c Config, path: &str) -> Vec<UpstreamUrl<'c>>
     let Some(upstream) = &config.upstream else { return Vec::new() };
     match &upstream.r#type {
         Some(upstream::Type::Url(url)) => {
-            vec![UpstreamUrl { path: format!("{path}.upstream.url"), url, user: &upstream.user, weight: 1 }]
+            let path = format!("{path}.upstream.url");
+            vec![UpstreamUrl { path, url, user: &upstream.user, weight: 1, is_standby: false }]
         }
         Some(upstream::Type::Loadbalance(balance)) => {
             let endpoints = balance.endpoints.iter().enumerate();
@@ -116,6 +119,7 @@ pub fn upstream_urls<'c>(config: &'c Config, path: &str) -> Vec<UpstreamUrl<'c>>
                 url: &one.url,
                 user: &one.user,
                 weight: one.weight.unwrap_or(1),
+                is_standby: one.is_standby,
             });
             urls.collect()
         }

@@ -1,9 +1,10 @@
 //! What a node knows of one Service's endpoints, and how many retries it still grants. Workers share it, and it outlasts changes
 //! of the Service. No other Service sees it, so none can eject an endpoint for another.
 //!
-//! `state` and `error_rate` have the rules for one endpoint, `table` keeps the endpoints, and `retry_budget` counts retries.
-//! Times are those of [`now`].
+//! `state` has the rules for one endpoint, with its parts `error_rate` and `circuit`. `table` keeps the endpoints, and `retry_budget`
+//! counts retries. Times are those of [`now`].
 
+mod circuit;
 mod error_rate;
 mod retry_budget;
 mod state;
@@ -17,6 +18,7 @@ use std::{
 use parking_lot::Mutex;
 
 pub use self::{
+    circuit::{Breaker, Sender},
     retry_budget::RetryBudget,
     state::{Begun, Caller, Condition, Fault, Standing},
     table::{Endpoint, Table},
@@ -27,6 +29,8 @@ use super::{Delivery, Route, Share, compile::Upstreams};
 const GENERATED_KEPT_MS: u64 = 300_000;
 /// For each Service. Further ones are balanced without health checks.
 const GENERATED_MAX: usize = 64;
+/// Where only its requests show that a standby is serving, it counts as such for so long after a response.
+const SERVING_MS: u64 = 60_000;
 
 /// Milliseconds since the machine has started.
 pub fn now() -> u64 {
@@ -60,6 +64,10 @@ pub struct Report {
     pub origin: String,
     /// Its state.
     pub condition: Condition,
+    /// Whether it is a standby.
+    pub is_standby: bool,
+    /// Whether it is a standby that serves in place of the other endpoints, and not only for single callers.
+    pub is_serving: bool,
 }
 
 impl Balancing {
@@ -123,24 +131,58 @@ impl Balancing {
     pub fn reports(&self) -> impl Iterator<Item = Report> {
         let now = now();
         self.deliveries(now).into_iter().flat_map(move |(config, delivery)| {
-            let all = self.conditions(&delivery, now);
-            // If none is well, all get requests.
-            let is_any_well = all.iter().any(|(_, condition)| condition.fault().is_none());
-            all.into_iter().map(move |(origin, condition)| {
-                let is_void = !is_any_well && condition.is_by_responses();
-                Report { config: config.clone(), origin, condition: if is_void { Condition::Ready } else { condition } }
-            })
+            let mut all = self.conditions(&config, &delivery, now);
+            // If none is well, all get requests. Only an open circuit makes way for a standby.
+            let is_well = |report: &&Report| report.condition.fault().is_none();
+            let is_any_well = [false, true].map(|tier| all.iter().filter(is_well).any(|one| one.is_standby == tier));
+            let refuses = delivery.refuses();
+            for report in &mut all {
+                let is_void = !is_any_well[usize::from(report.is_standby)] && report.condition.is_by_responses();
+                report.condition = match report.condition {
+                    _ if is_void => Condition::Ready,
+                    // Whoever has set no breaker knows of no circuit.
+                    Condition::Open(fault) if !refuses => Condition::Ejected(fault),
+                    Condition::OpenForOne(fault) if !refuses => Condition::EjectedForOne(fault),
+                    Condition::HalfOpen if !refuses => Condition::Recovering,
+                    condition => condition,
+                };
+            }
+            all
         })
     }
 
-    fn conditions(&self, delivery: &Delivery, now: u64) -> Vec<(String, Condition)> {
+    fn conditions(&self, config: &Arc<str>, delivery: &Delivery, now: u64) -> Vec<Report> {
+        let report = |(origin, condition): (String, Condition)| Report {
+            config: config.clone(),
+            origin,
+            condition,
+            is_standby: false,
+            is_serving: false,
+        };
         if delivery.kubernetes.is_some() {
-            return self.table.conditions_in(delivery.group, now);
+            return self.table.conditions_in(delivery.group, now).into_iter().map(report).collect();
         }
-        let direct = delivery.endpoints.iter().zip(&delivery.shares).filter(|(upstream, _)| upstream.user.is_none());
-        let condition = |share: &Share| self.table.find(delivery.id_of(share)).map(|endpoint| endpoint.condition(now));
-        let row = |key: &str, share| (table::origin(key).to_owned(), condition(share).unwrap_or(Condition::Ready));
-        direct.map(|(upstream, share)| row(&upstream.pool_key, share)).collect()
+        let find = |share: &Share| self.table.find(delivery.id_of(share));
+        let listed = delivery.endpoints.iter().zip(&delivery.shares);
+        let mut primaries = listed.clone().filter(|(_, share)| !share.is_standby);
+        // Whether Sessions can serve isn't known here.
+        let has_sessions = primaries.clone().any(|(upstream, _)| upstream.user.is_some());
+        let are_down =
+            primaries.all(|(upstream, share)| upstream.user.is_some() || find(share).is_some_and(|one| one.is_down()));
+
+        let direct = listed.filter(|(upstream, _)| upstream.user.is_none());
+        let reports = direct.map(|(upstream, share)| {
+            let endpoint = find(share);
+            let condition = endpoint.as_ref().map_or(Condition::Ready, |one| one.condition(now));
+            let is_up = endpoint.as_ref().is_none_or(|one| !one.is_down());
+            let has_answered = endpoint.is_some_and(|one| one.has_answered_since(now.saturating_sub(SERVING_MS)));
+            Report {
+                is_standby: share.is_standby,
+                is_serving: share.is_standby && are_down && is_up && (has_answered || !has_sessions),
+                ..report((table::origin(&upstream.pool_key).to_owned(), condition))
+            }
+        });
+        reports.collect()
     }
 }
 

@@ -556,7 +556,7 @@ pub(super) fn effective(
 ) -> EffectiveConfig {
     let http = http_of(config);
     let mut endpoints = endpoints(config, mode, path, upstreams, violations);
-    endpoints.retain(|(_, weight)| *weight > 0);
+    endpoints.retain(|(_, role)| role.weight > 0);
     let mut auth = http.and_then(|http| UpstreamAuth::compile(http.auth.as_ref()?, config));
     if let Some(UpstreamAuth::Token(client)) = &mut auth
         && let Some(TokenClient::OAuth2(client)) = Arc::get_mut(client)

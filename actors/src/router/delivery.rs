@@ -21,20 +21,28 @@ use octelium_policy::Expression;
 use super::{
     Delivery, HealthCheck, Retry, Share, Upstream,
     affinity::Affinity,
+    balancing::Breaker,
     compile::{Upstreams, http_of, tls, upstream},
 };
 
 /// Unless it streams, an A2A agent responds only when its task is done.
 const AGENT_HEAD_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The upstreams of a configuration, each with its weight. A Kubernetes Service is one upstream, whatever its pods.
+/// How an endpoint is listed.
+#[derive(Clone, Copy)]
+pub(super) struct Role {
+    pub weight: u32,
+    is_standby: bool,
+}
+
+/// The upstreams of a configuration, each with its role. A Kubernetes Service is one upstream, whatever its pods.
 pub(super) fn endpoints(
     config: &Config,
     mode: Mode,
     path: &str,
     upstreams: &Upstreams,
     violations: &mut Vec<Violation>,
-) -> Vec<(Arc<Upstream>, u32)> {
+) -> Vec<(Arc<Upstream>, Role)> {
     let of_kubernetes = config::kubernetes_service(config).map(url_of);
     let mut urls = config::upstream_urls(config, path);
     urls.extend(of_kubernetes.as_deref().map(|url| UpstreamUrl {
@@ -42,6 +50,7 @@ pub(super) fn endpoints(
         url,
         user: "",
         weight: 1,
+        is_standby: false,
     }));
     let (tls, http, is_grpc) = (tls(config), http_of(config), mode == Mode::Grpc);
     let block = http.and_then(|http| http.timeouts).unwrap_or_default();
@@ -53,7 +62,7 @@ pub(super) fn endpoints(
         && config.upstream.as_ref().is_some_and(|upstream| upstream.deny_local_addresses);
     let keeps_address = mode == Mode::Mcp || has_affinity || config::sticky_to(config).is_some();
     let mut endpoints = Vec::new();
-    for UpstreamUrl { path, url, user, weight } in urls {
+    for UpstreamUrl { path, url, user, weight, is_standby } in urls {
         match upstream(url, &tls, is_grpc || http.is_some_and(|http| http.is_upstream_http2)) {
             Ok(mut upstream) => {
                 // gRPC needs HTTP/2, also where the scheme is `http`.
@@ -69,7 +78,7 @@ pub(super) fn endpoints(
                     upstream.keeps_address = true;
                     upstream.pool_key = format!("{} one address", upstream.pool_key).into();
                 }
-                endpoints.push((upstreams.share(upstream), weight));
+                endpoints.push((upstreams.share(upstream), Role { weight, is_standby }));
             }
             Err(message) => violations.push(Violation { path, message }),
         }
@@ -93,7 +102,7 @@ fn url_of(KubernetesService { name, namespace, port, scheme, .. }: &KubernetesSe
 pub(super) fn compile(
     config: &Config,
     mode: Mode,
-    endpoints: &[(Arc<Upstream>, u32)],
+    endpoints: &[(Arc<Upstream>, Role)],
     path: &str,
     violations: &mut Vec<Violation>,
 ) -> Option<Arc<Delivery>> {
@@ -111,10 +120,12 @@ pub(super) fn compile(
     // A request is sent again with a person's renewed token.
     let may_repeat = retry.is_some() || super::user_token::UserClient::of(config).is_some();
     let health_check = HealthCheck::of(config);
+    let breaker = Breaker::of(config);
     // An MCP session keeps to one endpoint of a list, and its requests tell how that is doing.
     let is_list =
         matches!(config.upstream.as_ref().and_then(|upstream| upstream.r#type.as_ref()), Some(Type::Loadbalance(_)));
-    let is_watched = !endpoints.is_empty() && (health_check.is_some() || mode == Mode::Mcp && is_list);
+    let is_watched =
+        !endpoints.is_empty() && (health_check.is_some() || breaker.is_some() || mode == Mode::Mcp && is_list);
     // Even the only endpoint is noted, so that its callers stay when others join it.
     let affinity = Affinity::of(config).filter(|_| !endpoints.is_empty()).map(Arc::new);
     if endpoints.len() < 2 && affinity.is_none() && !may_repeat && kubernetes.is_none() && !has_user && !is_watched {
@@ -127,21 +138,29 @@ pub(super) fn compile(
         health_check.as_ref().map(|check| {
             (check.port, &check.statuses, &check.headers, check.unhealthy_threshold, check.healthy_threshold)
         }),
+        breaker,
     ));
-    let share = |(index, (one, weight)): (usize, &(Arc<Upstream>, u32))| {
+    let share = |(index, (one, role)): (usize, &(Arc<Upstream>, Role))| {
         // An endpoint that is listed twice draws two lots.
         let repeats = endpoints[..index].iter().filter(|(other, _)| Arc::ptr_eq(one, other)).count();
-        Share::new(&format!("{}:{} {} {repeats}", one.host, one.port, one.user.as_deref().unwrap_or_default()), *weight)
+        let name = format!("{}:{} {} {repeats}", one.host, one.port, one.user.as_deref().unwrap_or_default());
+        let mut share = Share::new(&name, role.weight);
+        share.is_standby = role.is_standby;
+        share
     };
+    let roles = || endpoints.iter().map(|(_, role)| *role);
+    let is_weighted =
+        roles().any(|one| roles().any(|other| one.is_standby == other.is_standby && one.weight != other.weight));
     Some(Arc::new(Delivery {
         endpoints: endpoints.iter().map(|(upstream, _)| upstream.clone()).collect(),
         shares: endpoints.iter().enumerate().map(share).collect(),
-        is_weighted: endpoints.windows(2).any(|pair| pair[0].1 != pair[1].1),
+        is_weighted,
         sticky_to,
         affinity,
         kubernetes: kubernetes.cloned(),
         retry,
         health_check,
+        breaker,
         group,
         noted_at: 0.into(),
     }))

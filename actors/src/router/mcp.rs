@@ -231,12 +231,17 @@ impl<'a> Compiler<'a> {
             Some(upstream::Type::Loadbalance(balance)) if balance.endpoints.len() > 1 => &balance.endpoints[..],
             _ => &[],
         };
+        // A standby without a share gives each replica the circuit that the whole list has.
+        let idle_standby = endpoints.iter().find(|endpoint| endpoint.is_standby);
+        let idle_standby = idle_standby.map(|one| upstream::loadbalance::Endpoint { weight: Some(0), ..one.clone() });
         let replicas = endpoints.iter().filter(|endpoint| endpoint.weight != Some(0)).map(|endpoint| {
-            // A new weight ends no session.
+            // A new weight or role ends no session.
             let mut endpoint = endpoint.clone();
             endpoint.weight = None;
+            endpoint.is_standby = false;
             let mut alone = config.clone();
-            let balance = Loadbalance { endpoints: vec![endpoint.clone()], ..Loadbalance::default() };
+            let listed = std::iter::once(endpoint.clone()).chain(idle_standby.clone());
+            let balance = Loadbalance { endpoints: listed.collect(), ..Loadbalance::default() };
             alone.upstream.get_or_insert_default().r#type = Some(upstream::Type::Loadbalance(balance));
             ((hash(&[&endpoint.encode_to_vec()]) as u32).max(1), compile(&alone))
         });

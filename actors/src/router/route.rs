@@ -360,7 +360,7 @@ impl EffectiveConfig {
     }
 }
 
-/// Several upstreams for a request, several attempts, a health check, or an upstream that several Sessions or pods may serve.
+/// Several upstreams for a request, several attempts, a health check, a breaker, or an upstream that several Sessions or pods may serve.
 pub struct Delivery {
     /// All upstreams that serve the same, without those of weight 0.
     pub endpoints: Box<[Arc<Upstream>]>,
@@ -378,6 +378,8 @@ pub struct Delivery {
     pub retry: Option<Retry>,
     /// How the endpoints are asked whether they are serving; `None`: they aren't.
     pub health_check: Option<HealthCheck>,
+    /// Set if it has a circuit breaker or standbys.
+    pub breaker: Option<super::balancing::Breaker>,
     /// Equal for configurations that reach and check their endpoints alike. Within a Service, these share what is known of one.
     pub(super) group: u64,
     /// When [`Balancing::note`] has last looked at it.
@@ -388,6 +390,11 @@ impl Delivery {
     /// Identifies the endpoint or pod with this share within its Service.
     pub fn id_of(&self, share: &Share) -> u64 {
         self.group ^ share.id()
+    }
+
+    /// Whether it has a circuit breaker.
+    pub fn refuses(&self) -> bool {
+        self.breaker.is_some_and(|breaker| breaker.refuses)
     }
 }
 

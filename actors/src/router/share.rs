@@ -11,13 +11,15 @@ use super::mcp::hash;
 pub struct Share {
     /// Relative to the others; never 0.
     pub weight: u32,
+    /// Whether it gets requests only while no other endpoint can serve them.
+    pub is_standby: bool,
     seed: u64,
 }
 
 impl Share {
     /// The share of the endpoint that `name` identifies.
     pub fn new(name: &str, weight: u32) -> Self {
-        Self { weight, seed: key(name) }
+        Self { weight, is_standby: false, seed: key(name) }
     }
 
     /// Names its endpoint, the same on every node.

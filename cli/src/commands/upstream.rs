@@ -88,13 +88,21 @@ fn tables(
 }
 
 fn endpoint_cells(endpoint: &EndpointState, nodes: u64) -> Vec<String> {
-    let EndpointState { config, origin, unhealthy_nodes, ejected_nodes, recovering_nodes, cause } = endpoint;
-    let states = [("unhealthy", *unhealthy_nodes), ("ejected", *ejected_nodes), ("recovering", *recovering_nodes)];
+    let EndpointState { config, origin, cause, .. } = endpoint;
+    let states = [
+        ("serving", endpoint.serving_nodes),
+        ("unhealthy", endpoint.unhealthy_nodes),
+        ("ejected", endpoint.ejected_nodes),
+        ("circuit open", endpoint.open_nodes),
+        ("circuit half open", endpoint.half_open_nodes),
+        ("recovering", endpoint.recovering_nodes),
+    ];
     let states = states.iter().filter(|(_, count)| *count > 0).map(|(state, count)| format!("{state} on {count}"));
     let state = match &*states.collect::<Vec<_>>().join(", ") {
         "" => "ready".to_owned(),
         states => format!("{states} of {nodes} node(s)"),
     };
+    let state = if endpoint.is_standby { format!("standby, {state}") } else { state };
     vec![config.clone(), origin.clone(), state, if cause.is_empty() { "-".to_owned() } else { cause.clone() }]
 }
 
@@ -103,6 +111,8 @@ fn endpoint_document(endpoint: &EndpointState) -> Value {
         "config": endpoint.config, "origin": endpoint.origin, "cause": endpoint.cause,
         "unhealthyNodes": endpoint.unhealthy_nodes, "ejectedNodes": endpoint.ejected_nodes,
         "recoveringNodes": endpoint.recovering_nodes,
+        "openNodes": endpoint.open_nodes, "halfOpenNodes": endpoint.half_open_nodes,
+        "isStandby": endpoint.is_standby, "servingNodes": endpoint.serving_nodes,
     })
 }
 

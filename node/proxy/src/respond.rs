@@ -2,6 +2,7 @@
 
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use octelium_http::{Body, Detail, Headers, Response, TimeLimit};
+use octelium_plugins::rate_limit::whole_seconds;
 
 pub use octelium_http::{Code, Rejection};
 
@@ -109,7 +110,7 @@ fn tell(response: &mut Response, rejection: &Rejection, message: &str, request: 
             match detail {
                 Some(Detail::Field { path, .. }) => body["field"] = path.as_str().into(),
                 Some(Detail::Link(url)) => body["url"] = url.as_str().into(),
-                Some(Detail::Methods(_) | Detail::Advice(_)) | None => {}
+                Some(Detail::Methods(_) | Detail::Advice(_) | Detail::Pause(_)) | None => {}
             }
             ("application/json", format!("{body}\n"))
         }
@@ -180,6 +181,7 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
     match rejection.detail.as_deref() {
         Some(Detail::Link(url)) => _ = headers.try_append(&APPROVAL, url.as_bytes()),
         Some(Detail::Methods(methods)) => _ = headers.try_append(&header::ALLOW, methods.as_bytes()),
+        Some(Detail::Pause(pause)) => headers.append(&header::RETRY_AFTER, &whole_seconds(*pause).into()),
         Some(Detail::Field { .. } | Detail::Advice(_)) | None => {}
     }
     let is_told = rejection.response.as_ref().is_some_and(|configured| plugins::refusal(configured, &mut response));

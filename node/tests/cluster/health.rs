@@ -1,7 +1,8 @@
-//! Endpoints that fail: health checks, ejection, and the budget for retries.
+//! Endpoints that fail: health checks, ejection, standbys, circuit breakers, and the budget for retries.
 
 mod checks;
 mod ejection;
+mod failover;
 
 use std::sync::{
     Arc,

@@ -59,6 +59,7 @@ pub fn is_upstream_failure(code: Code) -> bool {
     matches!(
         code,
         Code::UpstreamNotReady
+            | Code::CircuitOpen
             | Code::UpstreamDisconnected
             | Code::UpstreamUnreachable
             | Code::UpstreamClosed
@@ -135,8 +136,8 @@ impl PendingResponse {
         }
         if let Some(leader) = &mut self.leader {
             leader.outcome = match answer.origin {
-                // Policies decide for each caller which Sessions may serve it.
-                Origin::Refusal(Code::UpstreamDisconnected) => Outcome::Answered,
+                // Policies decide for each caller which Sessions may serve it, and a circuit may be open for one caller.
+                Origin::Refusal(Code::UpstreamDisconnected | Code::CircuitOpen) => Outcome::Answered,
                 Origin::Refusal(code) if has_failed => Outcome::Failed(Arc::new(Failure::Refusal(code))),
                 _ if has_failed => Outcome::Failed(Arc::new(Failure::error(status, &answer.response.headers, None))),
                 _ => Outcome::Answered,

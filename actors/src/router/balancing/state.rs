@@ -3,9 +3,12 @@
 //! A request can provoke any failure but that of connecting. So failures count only for their caller, until a second caller's
 //! request fails too with no good response in between.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
-use super::error_rate::{Ejection, ErrorRate};
+use super::{
+    circuit::{Breaker, Circuit, Pass, Sender},
+    error_rate::{Ejection, ErrorRate},
+};
 
 /// The first ejection of an endpoint that can't be reached. It is short, because a trial that fails there costs no request.
 const UNREACHABLE_FIRST_MS: u64 = 1000;
@@ -76,14 +79,21 @@ pub enum Condition {
     Ejected(Fault),
     /// The only caller whose requests have failed avoids it.
     EjectedForOne(Fault),
+    /// Its circuit is open for several callers.
+    Open(Fault),
+    /// Its circuit is open only for callers whose own requests have failed.
+    OpenForOne(Fault),
+    /// Its circuit lets trials through.
+    HalfOpen,
 }
 
 impl Condition {
     /// Why it is avoided, if it is.
     pub fn fault(self) -> Option<Fault> {
         match self {
-            Self::Ready | Self::Recovering => None,
+            Self::Ready | Self::Recovering | Self::HalfOpen => None,
             Self::Unhealthy(fault) | Self::Ejected(fault) | Self::EjectedForOne(fault) => Some(fault),
+            Self::Open(fault) | Self::OpenForOne(fault) => Some(fault),
         }
     }
 
@@ -101,6 +111,8 @@ pub struct Caller {
     pub key: u64,
     /// Whether it is tied.
     pub is_sticky: bool,
+    /// Who it is for circuits.
+    pub sender: Sender,
 }
 
 /// How fit an endpoint is for a request, which goes to one with the least. So if all fail, all get requests.
@@ -109,6 +121,9 @@ pub struct Standing {
     check: Check,
     rotation: Rotation,
     has_failures: bool,
+    /// How long its circuit stays open for the caller.
+    open_ms: u32,
+    pub(super) is_standby: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,9 +144,23 @@ enum Rotation {
 }
 
 impl Standing {
-    /// What the choice goes by.
+    /// What the choice goes by. Standbys follow all endpoints that can serve, even those that are spared or ejected.
     pub fn rank(self) -> impl Ord + Copy {
-        (self.check, self.rotation)
+        (self.is_down(), self.is_ready_standby(), self.check, self.rotation, self.is_standby)
+    }
+
+    fn is_down(self) -> bool {
+        self.check == Check::Failed || self.rotation == Rotation::Unreachable || self.open_ms > 0
+    }
+
+    /// Whether it is a standby that can serve.
+    pub fn is_ready_standby(self) -> bool {
+        self.is_standby && !self.is_down()
+    }
+
+    /// How long the caller should wait because of its circuit; 0 if that lets the request through.
+    pub fn open_ms(self) -> u32 {
+        self.open_ms
     }
 
     /// Whether its first health check is still to come.
@@ -141,20 +170,21 @@ impl Standing {
 
     /// Whether it can keep the callers that it has, even if it should get no new ones yet.
     pub fn keeps_callers(self) -> bool {
-        self.check != Check::Failed && self.rotation < Rotation::Ejected
+        !self.is_down() && self.rotation < Rotation::Ejected
     }
 
     /// Whether nothing speaks against it.
     pub fn is_well(self) -> bool {
-        self.check != Check::Failed && !self.has_failures
+        !self.is_down() && !self.has_failures
     }
 
     /// Lets ejected endpoints back until a third of all get requests. Fewer might break down under the load.
     pub fn limit_ejections(all: &mut [Self]) {
-        let is_left = |one: &&Self| one.check == Check::Passed && one.rotation < Rotation::Ejected;
-        let left = all.iter().filter(is_left).count();
-        let missing = if left == 0 { 0 } else { (all.len() / 3).saturating_sub(left) };
-        let ejected = all.iter_mut().filter(|one| one.check == Check::Passed && one.rotation == Rotation::Ejected);
+        let may_serve = |one: &Self| one.check == Check::Passed && one.open_ms == 0 && !one.is_standby;
+        let left = all.iter().filter(|one| may_serve(one) && one.rotation < Rotation::Ejected).count();
+        let wanted = all.iter().filter(|one| !one.is_standby).count() / 3;
+        let missing = if left == 0 { 0 } else { wanted.saturating_sub(left) };
+        let ejected = all.iter_mut().filter(|one| may_serve(one) && one.rotation == Rotation::Ejected);
         ejected.take(missing).for_each(|one| one.rotation = Rotation::In);
     }
 }
@@ -167,9 +197,10 @@ pub struct Begun {
     pub(super) caller: u64,
     /// Whether it is the first after an ejection.
     pub(super) is_trial: bool,
+    pub(super) pass: Pass,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
     /// The result of the last health check.
     check: Option<Result<(), Fault>>,
@@ -179,6 +210,8 @@ pub(super) struct State {
     pub rate: ErrorRate,
     /// When it came back last, and after how many ejections.
     returned: Option<(u64, u32)>,
+    /// Set with a breaker or standbys. It is shared between copies of the state, since most requests leave it as it is.
+    circuit: Option<Arc<Circuit>>,
 }
 
 /// Those since the last good response.
@@ -195,6 +228,8 @@ struct Failures {
     ejections: u32,
     ejected_at: u64,
     ejected_until: u64,
+    /// The caller whose trial has had no result.
+    trying: Option<u64>,
 }
 
 impl Failures {
@@ -209,13 +244,14 @@ impl Failures {
 
     fn is_trial_due(&self, caller: u64, now: u64) -> bool {
         let is_suspect = self.is_shared && self.caller == caller && self.fault != Fault::Unreachable;
-        self.ejections > 0 && now >= self.ejected_until + if is_suspect { OTHERS_FIRST_MS } else { 0 }
+        let is_last_in_line = is_suspect || self.is_shared && self.trying == Some(caller);
+        self.ejections > 0 && now >= self.ejected_until + if is_last_in_line { OTHERS_FIRST_MS } else { 0 }
     }
 }
 
 impl State {
-    pub fn new(pending_until: u64) -> Self {
-        Self { pending_until, ..Self::default() }
+    pub fn new(pending_until: u64, breaker: Option<Breaker>) -> Self {
+        Self { pending_until, circuit: breaker.map(Circuit::new).map(Arc::new), ..Self::default() }
     }
 
     /// Its share in percent, if that isn't the full one.
@@ -242,10 +278,29 @@ impl State {
             _ => Rotation::In,
         };
         let rotation = if is_outlier { rotation.max(Rotation::Ejected) } else { rotation };
-        Standing { check, rotation, has_failures: failures.is_some() || is_outlier }
+        let open_ms = self.circuit.as_ref().map_or(0, |circuit| circuit.wait_ms(caller.sender, now) as u32);
+        Standing { check, rotation, has_failures: failures.is_some() || is_outlier, open_ms, is_standby: false }
+    }
+
+    /// Whether callers go to a standby in its place, whatever their own requests have done.
+    pub fn is_down(&self) -> bool {
+        matches!(self.check, Some(Err(_)))
+            || self.failures.is_some_and(|failures| failures.fault == Fault::Unreachable)
+            || self.circuit.as_ref().is_some_and(|circuit| circuit.is_shared())
     }
 
     pub fn condition(&self, now: u64) -> Condition {
+        let other = self.condition_without_circuit(now);
+        let Some(circuit) = &self.circuit else { return other };
+        match (circuit.condition(now), other) {
+            (Some(open @ Condition::Open(_)), _) if circuit.breaker.refuses => open,
+            (Some(Condition::HalfOpen), Condition::Ejected(_)) if circuit.breaker.refuses => Condition::HalfOpen,
+            (None, _) | (_, Condition::Unhealthy(_) | Condition::Ejected(Fault::Unreachable)) => other,
+            (Some(condition), _) => condition,
+        }
+    }
+
+    fn condition_without_circuit(&self, now: u64) -> Condition {
         match (self.condition_without_rate(now), self.rate.ejection(now)) {
             (condition @ (Condition::Unhealthy(_) | Condition::Ejected(_)), _) | (condition, None) => condition,
             (_, Some(Ejection { fault, only_for: None, .. })) => Condition::Ejected(fault),
@@ -276,27 +331,58 @@ impl State {
         failing.max(self.returned.map(|(at, _)| at + SLOW_START_MS)).unwrap_or_default().max(self.rate.ejected_until())
     }
 
-    /// The time of its last failure, or the end of its ejection for their rate.
+    /// The time of its last failure, or the end of its ejection for their rate, or of its circuit's pause.
     pub fn failed_at(&self) -> u64 {
-        self.failures.map_or(0, |failures| failures.at).max(self.rate.ejected_until())
+        let of_circuit = self.circuit.as_ref().map_or(0, |circuit| circuit.failed_until());
+        self.failures.map_or(0, |failures| failures.at).max(self.rate.ejected_until()).max(of_circuit)
+    }
+
+    /// A request is sent, unless a breaker refuses it.
+    pub fn admit(&mut self, caller: Caller, now: u64) -> Option<Begun> {
+        let mut pass = Pass { sender: caller.sender, is_trial: false };
+        if let Some(circuit) = self.circuit.as_mut().filter(|circuit| circuit.is_tripped(caller.sender)) {
+            pass.is_trial = circuit.wait_ms(caller.sender, now) == 0;
+            if pass.is_trial {
+                Arc::make_mut(circuit).begin_trial(caller.sender, now);
+            } else if circuit.breaker.refuses {
+                return None;
+            }
+        }
+        Some(Begun { pass, ..self.begin(caller.id, now) })
+    }
+
+    /// An admitted request has a good response.
+    pub fn succeeded(&mut self, begun: Begun, now: u64) {
+        self.answered(begun.at, now);
+        if let Some(circuit) = self.circuit.as_mut().filter(|circuit| circuit.awaits_answer(begun.pass.sender)) {
+            Arc::make_mut(circuit).answered(begun.pass, now);
+        }
+    }
+
+    /// An admitted request has ended, and says nothing about the endpoint.
+    pub fn abandoned(&mut self, begun: Begun) {
+        if let Some(circuit) = self.circuit.as_mut().filter(|_| begun.pass.is_trial) {
+            Arc::make_mut(circuit).abandon_trial(begun.pass.sender, begun.at);
+        }
     }
 
     /// A request is sent. If the last one has failed, others stay away until its outcome is known.
-    pub fn begin(&mut self, caller: u64, now: u64) -> Begun {
+    fn begin(&mut self, caller: u64, now: u64) -> Begun {
         let Some(failures) = self.failures.as_mut().filter(|failures| failures.counts_for(caller)) else {
-            return Begun { at: now, caller, is_trial: false };
+            return Begun { at: now, caller, is_trial: false, pass: Pass::default() };
         };
         let is_trial = failures.is_trial_due(caller, now);
         if is_trial {
             failures.ejected_until = now + failures.ejection_ms();
+            failures.trying = Some(caller);
         } else if now >= failures.at + SPARED_MS {
             failures.at = now;
         }
-        Begun { at: now, caller, is_trial }
+        Begun { at: now, caller, is_trial, pass: Pass::default() }
     }
 
     /// A request that began at `began` has a good response. One that was under way at the ejection tells nothing new.
-    pub fn answered(&mut self, began: u64, now: u64) {
+    fn answered(&mut self, began: u64, now: u64) {
         self.rate.answered();
         let ended = self.failures.take_if(|failures| began >= failures.ejected_at);
         if let Some(failures) = ended.filter(|failures| failures.is_shared && failures.ejections > 0) {
@@ -305,6 +391,9 @@ impl State {
     }
 
     pub fn failed(&mut self, fault: Fault, begun: Begun, now: u64) {
+        if let Some(circuit) = &mut self.circuit {
+            Arc::make_mut(circuit).failed(fault, begun.pass, now);
+        }
         if matches!(fault, Fault::Status(_) | Fault::NotServing) {
             self.reached(begun.at, now);
         }
@@ -318,6 +407,7 @@ impl State {
             ejections: 0,
             ejected_at: 0,
             ejected_until: 0,
+            trying: None,
         };
         let failures = self.failures.get_or_insert(first);
         let is_trial = begun.is_trial && failures.ejections > 0 && begun.at >= failures.ejected_at;
@@ -329,7 +419,8 @@ impl State {
             // The others don't inherit a long ejection that the first caller has earned.
             (failures.is_shared, failures.ejections) = (true, 0);
         }
-        *failures = Failures { count: failures.count.saturating_add(1), fault, caller, at: now, ..*failures };
+        *failures =
+            Failures { count: failures.count.saturating_add(1), fault, caller, at: now, trying: None, ..*failures };
         // An outage has its own ejection, which ends as soon as the endpoint is back.
         if failures.count < fault.limit() {
             self.rate.failed(caller, now);

@@ -8,7 +8,7 @@ use std::sync::{
 use arc_swap::ArcSwap;
 
 use super::state::{Begun, Caller, Condition, Fault, Standing, State};
-use crate::router::{Delivery, share};
+use crate::router::{Delivery, Share, share};
 
 /// From so many endpoints on, those are dropped that have been idle for [`IDLE_MS`].
 const TIDY_MIN: usize = 256;
@@ -62,11 +62,12 @@ impl Table {
             return known;
         }
         let check_ends = delivery.health_check.as_ref().map(|check| now + check.timeout.as_millis() as u64);
+        let pending_until = check_ends.map_or(0, |ends| ends + FIRST_CHECK_MS);
         let new = Arc::new(Endpoint {
             origin: origin(pool_key).into(),
             group: delivery.group,
             created_at: now,
-            state: ArcSwap::from_pointee(State::new(check_ends.map_or(0, |ends| ends + FIRST_CHECK_MS))),
+            state: ArcSwap::from_pointee(State::new(pending_until, delivery.breaker)),
             answered_at: AtomicU64::new(0),
             slowest_ms: AtomicU64::new(0),
         });
@@ -94,25 +95,28 @@ impl Table {
         self.all.rcu(|known| known.iter().filter(|(other, _)| *other != id).cloned().collect::<Known>());
     }
 
-    /// The standing of each endpoint, by ID and pool key. It is empty, and costs nothing, while all are well and none is checked.
+    /// The standing of each endpoint, by ID and pool key. It is empty, and costs nothing, while all are well, and none is checked or
+    /// has a circuit.
     pub fn standings<'k>(
         &self,
         delivery: &Delivery,
-        endpoints: impl Iterator<Item = (u64, &'k str)>,
+        endpoints: impl Iterator<Item = ((u64, &'k str), Share)>,
         caller: Caller,
         now: u64,
     ) -> Vec<Standing> {
-        if delivery.health_check.is_none() && now >= self.troubled_until.load(Relaxed) {
+        if delivery.health_check.is_none() && delivery.breaker.is_none() && now >= self.troubled_until.load(Relaxed) {
             return Vec::new();
         }
         let known = self.all.load();
-        let standing = |(id, pool_key): (u64, &str)| {
+        let standing = |((id, pool_key), share): ((u64, &str), Share)| {
             let caller = Caller { key: share::mix(caller.key ^ !id), ..caller };
-            match lookup(&known, id) {
+            let mut standing = match lookup(&known, id) {
                 Some(endpoint) => endpoint.state.load().standing(caller, now),
                 None if delivery.health_check.is_none() => Standing::default(),
                 None => self.get(delivery, (id, pool_key), now).state.load().standing(caller, now),
-            }
+            };
+            standing.is_standby = share.is_standby;
+            standing
         };
         let mut all: Vec<_> = endpoints.map(standing).collect();
         Standing::limit_ejections(&mut all);
@@ -129,9 +133,14 @@ impl Table {
         all
     }
 
-    /// A caller's request is sent to the endpoint.
-    pub fn begin(&self, endpoint: &Endpoint, caller: u64, now: u64) -> Begun {
-        self.update(endpoint, |state| state.begin(caller, now))
+    /// A caller's request is sent to the endpoint; `None` if its circuit breaker refuses that.
+    pub fn begin(&self, endpoint: &Endpoint, caller: Caller, now: u64) -> Option<Begun> {
+        self.update(endpoint, |state| state.admit(caller, now))
+    }
+
+    /// It has ended without a result.
+    pub fn abandoned(&self, endpoint: &Endpoint, begun: Begun) {
+        self.update(endpoint, |state| state.abandoned(begun));
     }
 
     /// It has a good response.
@@ -145,7 +154,7 @@ impl Table {
         if next != slowest {
             endpoint.slowest_ms.store(next, Relaxed);
         }
-        self.update(endpoint, |state| state.answered(begun.at, now));
+        self.update(endpoint, |state| state.succeeded(begun, now));
     }
 
     /// It has failed.
@@ -161,7 +170,8 @@ impl Table {
     fn are_others_well(&self, delivery: &Delivery, endpoint: &Endpoint, now: u64) -> bool {
         // Several lists may have one group. Pods and Sessions are known only by theirs.
         let is_list = delivery.kubernetes.is_none() && delivery.endpoints.iter().all(|one| one.user.is_none());
-        let is_member = |id: u64| !is_list || delivery.shares.iter().any(|share| delivery.id_of(share) == id);
+        let is_member =
+            |id: u64| !is_list || delivery.shares.iter().any(|share| !share.is_standby && delivery.id_of(share) == id);
         let (mut others, mut well) = (0, 0);
         for (id, other) in self.all.load().iter() {
             let is_other = other.group == endpoint.group && !std::ptr::eq(Arc::as_ptr(other), endpoint);
@@ -186,8 +196,9 @@ impl Table {
             if next == **known {
                 return result;
             }
+            let troubled_until = next.troubled_until();
             if Arc::ptr_eq(&endpoint.state.compare_and_swap(&*known, Arc::new(next)), &known) {
-                self.troubled_until.fetch_max(next.troubled_until(), Relaxed);
+                self.troubled_until.fetch_max(troubled_until, Relaxed);
                 return result;
             }
         }
@@ -207,6 +218,10 @@ impl Endpoint {
 
     pub(super) fn condition(&self, now: u64) -> Condition {
         self.state.load().condition(now)
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.state.load().is_down()
     }
 
     fn is_recent(&self, now: u64) -> bool {

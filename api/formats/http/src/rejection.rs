@@ -215,6 +215,8 @@ codes! {
     UpstreamMissing = "UPSTREAM_MISSING", BAD_GATEWAY,
     /// No replica of the upstream is ready.
     UpstreamNotReady = "UPSTREAM_NOT_READY", SERVICE_UNAVAILABLE,
+    /// The upstream keeps failing, so the request was not sent. Try again later.
+    CircuitOpen = "CIRCUIT_OPEN", SERVICE_UNAVAILABLE,
     /// No connected Session serves the upstream. On its host, run `octelium connect --serve SERVICE`.
     UpstreamDisconnected = "UPSTREAM_DISCONNECTED", BAD_GATEWAY,
     /// The gateway could not connect to the upstream.
@@ -266,6 +268,8 @@ pub enum Detail {
     Methods(String),
     /// Sentences in place of the code's own.
     Advice(String),
+    /// When another try is worth it.
+    Pause(Duration),
 }
 
 /// The response that a configuration has for a refusal.

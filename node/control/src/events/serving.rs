@@ -116,6 +116,14 @@ fn add(found: &mut Found, state: &State, finding: Finding) {
                 format!("Calls of {} fail there. {others} {remedy}", words::some(&items)),
             )
         }
+        Type::UpstreamFailing if part == report::CIRCUIT => (
+            format!("A circuit of Service {name} is open"),
+            format!("{} Only a few trial requests go there. Check the upstream.", sentences()),
+        ),
+        Type::UpstreamFailing if part == report::STANDBY => (
+            format!("A standby of Service {name} is serving"),
+            format!("{} `octeliumctl get upstreams {name}` shows why the other endpoints don't.", sentences()),
+        ),
         Type::UpstreamFailing => (
             format!("Service {name} is {}", if is_critical { "failing" } else { "degraded" }),
             format!("{} Check its upstream.", sentences()),

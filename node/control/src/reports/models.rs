@@ -69,15 +69,19 @@ pub(crate) fn states_of(views: &Views, route: &Route) -> impl Iterator<Item = Ta
     })
 }
 
-fn endpoint_state(Report { config, origin, condition }: Report) -> EndpointState {
+fn endpoint_state(Report { config, origin, condition, is_standby, is_serving }: Report) -> EndpointState {
     EndpointState {
         config: config.to_string(),
         origin,
         unhealthy_nodes: matches!(condition, Condition::Unhealthy(_)).into(),
         ejected_nodes: matches!(condition, Condition::Ejected(_) | Condition::EjectedForOne(_)).into(),
         recovering_nodes: (condition == Condition::Recovering).into(),
+        open_nodes: matches!(condition, Condition::Open(_) | Condition::OpenForOne(_)).into(),
+        half_open_nodes: (condition == Condition::HalfOpen).into(),
+        is_standby,
+        serving_nodes: is_serving.into(),
         cause: match condition {
-            Condition::EjectedForOne(fault) => format!("{fault}, for one caller"),
+            Condition::EjectedForOne(fault) | Condition::OpenForOne(fault) => format!("{fault}, for one caller"),
             _ => condition.fault().map(|fault| fault.to_string()).unwrap_or_default(),
         },
     }
@@ -145,6 +149,9 @@ fn add_endpoint(sum: &mut EndpointState, node: &EndpointState) {
     sum.unhealthy_nodes += node.unhealthy_nodes;
     sum.ejected_nodes += node.ejected_nodes;
     sum.recovering_nodes += node.recovering_nodes;
+    sum.open_nodes += node.open_nodes;
+    sum.half_open_nodes += node.half_open_nodes;
+    sum.serving_nodes += node.serving_nodes;
     if sum.cause.is_empty() {
         sum.cause.clone_from(&node.cause);
     }

@@ -168,6 +168,10 @@ impl Failed {
         if !(self.cause.is_of_provider() || is_retired) || is_personal || self.cause.is_oversized(&self.body) {
             return None;
         }
+        // The circuit may be open for this caller alone, and has its own pause.
+        if self.rejection.code == Code::CircuitOpen {
+            return None;
+        }
         let is_unreached =
             self.cause == Cause::Connect && self.rejection.code != Code::UpstreamClosed && status.is_none();
         // A 403 can be about one model.
@@ -201,6 +205,7 @@ impl From<Rejection> for Failed {
             | Code::UpstreamUnreachable
             | Code::UpstreamDisconnected
             | Code::UpstreamNotReady
+            | Code::CircuitOpen
             | Code::UpstreamMissing
             | Code::UpstreamClosed => Cause::Connect,
             _ => Cause::Request,

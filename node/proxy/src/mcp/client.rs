@@ -391,7 +391,10 @@ impl Client {
             let mut response = match forwarder.deliver(&mut exchange, &self.route, &self.routes, prepared).await {
                 Err(error)
                     if link.replica != 0
-                        && matches!(error.code, Code::UpstreamUnreachable | Code::UpstreamDisconnected) =>
+                        && matches!(
+                            error.code,
+                            Code::UpstreamUnreachable | Code::UpstreamDisconnected | Code::CircuitOpen
+                        ) =>
                 {
                     return Err(lost());
                 }

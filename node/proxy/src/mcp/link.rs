@@ -292,9 +292,9 @@ impl Client {
         let key = sticky_to.and_then(|expression| self.with_context(|context| sticky_key(expression, context)));
         let key =
             key.or_else(|| server.needs_caller.load(Relaxed).then(|| octelium_actors::router::share::key(self.user())));
-        let (id, is_sticky, key) =
-            (self.request.owner().caller, key.is_some(), key.unwrap_or_else(|| self.proxy.random.next()));
-        let caller = octelium_actors::router::balancing::Caller { id, key, is_sticky };
+        let is_sticky = key.is_some();
+        let key = key.unwrap_or_else(|| self.proxy.random.next());
+        let caller = crate::upstream::forward::health::caller(&self.request, key, is_sticky);
         let standings = server
             .config
             .delivery

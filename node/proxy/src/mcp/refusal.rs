@@ -50,6 +50,7 @@ fn of_server(code: Code) -> Option<&'static str> {
         Code::UpstreamUnreachable | Code::UpstreamDisconnected | Code::UpstreamNotReady | Code::UpstreamMissing => {
             "can't be reached"
         }
+        Code::CircuitOpen => "keeps failing, and gets no requests for now",
         Code::UpstreamTimeout => "did not respond in time",
         Code::UpstreamClosed => "closed the connection before it responded",
         Code::UpstreamMalformed => "sent an invalid response",
@@ -118,7 +119,11 @@ fn for_person(call: &Call, rejection: &Rejection, id: Id) -> Option<String> {
 /// The result of a tool whose server has failed. SDKs raise an error, which ends an agent's run, but give a result to the model.
 fn for_model(call: &Call, rejection: &Rejection, id: Id) -> Option<String> {
     let may_have_run = match rejection.code {
-        Code::UpstreamUnreachable | Code::UpstreamNotReady | Code::UpstreamAuth | Code::UpstreamRateLimited => false,
+        Code::UpstreamUnreachable
+        | Code::UpstreamNotReady
+        | Code::UpstreamAuth
+        | Code::UpstreamRateLimited
+        | Code::CircuitOpen => false,
         Code::UpstreamDisconnected
         | Code::UpstreamTimeout
         | Code::UpstreamClosed

@@ -253,10 +253,11 @@ impl Sources {
         for route in routes.all().filter(|route| seen.insert(&route.uid)) {
             for report in route.balancing().reports() {
                 let reason = match report.condition {
-                    Condition::Ready | Condition::Recovering => continue,
+                    Condition::Ready | Condition::Recovering | Condition::HalfOpen => continue,
                     Condition::Unhealthy(_) => "health_check",
                     Condition::Ejected(_) => "ejected",
-                    Condition::EjectedForOne(_) => "one_caller",
+                    Condition::Open(_) => "circuit_open",
+                    Condition::EjectedForOne(_) | Condition::OpenForOne(_) => "one_caller",
                 };
                 avoided.entry((report.origin, reason)).or_default().insert(&route.uid);
             }

@@ -3,8 +3,12 @@ use super::*;
 const START: u64 = 1_000_000;
 const BAD: Fault = Fault::Status(503);
 
+fn caller(id: u64, key: u64) -> Caller {
+    Caller { id, key, is_sticky: true, sender: Sender::default() }
+}
+
 fn rotation(state: &State, id: u64, now: u64) -> Rotation {
-    state.standing(Caller { id, key: 0, is_sticky: true }, now).rotation
+    state.standing(caller(id, 0), now).rotation
 }
 
 fn fail(state: &mut State, fault: Fault, callers: &[u64], now: u64) {
@@ -15,9 +19,7 @@ fn fail(state: &mut State, fault: Fault, callers: &[u64], now: u64) {
 }
 
 fn share(state: &State, now: u64) -> usize {
-    (0..100)
-        .filter(|key| state.standing(Caller { id: 9, key: *key, is_sticky: true }, now).rotation == Rotation::In)
-        .count()
+    (0..100).filter(|key| state.standing(caller(9, *key), now).rotation == Rotation::In).count()
 }
 
 #[test]
@@ -30,7 +32,7 @@ fn one_callers_failures_are_its_own_until_another_fails() {
         fail(&mut state, BAD, &[1], now);
         assert_eq!((rotation(&state, 1, now), rotation(&state, 2, now)), (Rotation::Ejected, Rotation::In));
     }
-    let mut cleared = state;
+    let mut cleared = state.clone();
     cleared.answered(now, now);
     assert_eq!((cleared.condition(now), share(&cleared, now)), (Condition::Ready, 100));
 
@@ -70,6 +72,15 @@ fn the_caller_that_failed_last_leaves_the_trial_to_others() {
 }
 
 #[test]
+fn a_caller_that_abandons_its_trial_leaves_the_next_to_others() {
+    let mut state = State::default();
+    fail(&mut state, Fault::Unreachable, &[2], START);
+    assert!(state.begin(1, START + UNREACHABLE_FIRST_MS).is_trial);
+    let next = START + 2 * UNREACHABLE_FIRST_MS;
+    assert_eq!((rotation(&state, 1, next), rotation(&state, 2, next)), (Rotation::Unreachable, Rotation::In));
+}
+
+#[test]
 fn an_endpoint_returns_gradually_and_a_relapse_takes_longer() {
     let mut state = State::default();
     fail(&mut state, BAD, &[1, 2, 3, 4, 5], START);
@@ -79,7 +90,7 @@ fn an_endpoint_returns_gradually_and_a_relapse_takes_longer() {
     state.answered(back, back);
     assert_eq!([0, 5000, 10_000].map(|later| share(&state, back + later)), [10, 55, 100]);
     for (later, expected) in [(1000, Rotation::Ejected), (RELAPSE_MS, Rotation::In)] {
-        let mut state = state;
+        let mut state = state.clone();
         fail(&mut state, BAD, &[1, 2, 3, 4, 5], back + later);
         assert_eq!(rotation(&state, 9, back + later + EJECTION_FIRST_MS), expected);
     }

@@ -20,6 +20,10 @@ use crate::{
 /// It must fit into a message between nodes.
 const REPORT_BYTES_MAX: usize = 512 << 10;
 const ITEMS_MAX: usize = 16;
+/// The `part` of a finding about an open circuit.
+pub const CIRCUIT: &str = "circuit";
+/// The `part` of a finding about a standby that serves.
+pub const STANDBY: &str = "standby";
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Report {
@@ -47,7 +51,7 @@ pub struct Finding {
     pub key: String,
     #[prost(string, tag = "3")]
     pub service: String,
-    /// The provider's configuration, the MCP server, the receiver of telemetry or the node.
+    /// The provider's configuration, the MCP server, the receiver of telemetry, the node, [`CIRCUIT`] or [`STANDBY`].
     #[prost(string, tag = "4")]
     pub part: String,
     /// Names of models or tools, or else sentences. Without any, an endpoint waits for its trial, or all tools are as they were pinned.
@@ -135,13 +139,32 @@ fn providers(route: &Route) -> Vec<Finding> {
     by_config.into_values().collect()
 }
 
-fn endpoints(route: &Route) -> Option<Finding> {
-    let concerns_all = |condition| !matches!(condition, Condition::Ready | Condition::EjectedForOne(_));
-    let troubled: Vec<_> = route.balancing().reports().filter(|report| concerns_all(report.condition)).collect();
-    (!troubled.is_empty()).then(|| {
-        let items = troubled.into_iter().filter_map(health::fault_of).take(ITEMS_MAX).collect();
-        Finding { items, ..Finding::of_upstream(&route.reference.name) }
-    })
+fn endpoints(route: &Route) -> Vec<Finding> {
+    let service = &route.reference.name;
+    let reports: Vec<_> = route.balancing().reports().collect();
+    let finding = |part: &str| Finding::new(Type::UpstreamFailing, format!("{part}/{service}"), service, part);
+    let having = |is_wanted: fn(Condition) -> bool| reports.iter().filter(move |one| is_wanted(one.condition));
+    let mut all = Vec::new();
+
+    let troubled = having(|it| matches!(it, Condition::Recovering | Condition::Unhealthy(_) | Condition::Ejected(_)));
+    if troubled.clone().next().is_some() {
+        let items = troubled.filter_map(health::fault_of).take(ITEMS_MAX).collect();
+        all.push(Finding { items, ..Finding::of_upstream(service) });
+    }
+
+    let tripped = having(|it| matches!(it, Condition::Open(_) | Condition::HalfOpen));
+    if tripped.clone().next().is_some() {
+        let usable: HashSet<&str> = having(|it| !matches!(it, Condition::Open(_))).map(|one| &*one.config).collect();
+        let is_critical = tripped.clone().any(|one| !usable.contains(&*one.config));
+        let items = tripped.filter_map(health::fault_of).take(ITEMS_MAX).collect();
+        all.push(Finding { items, is_critical, ..finding(CIRCUIT) });
+    }
+
+    let items: Vec<_> = reports.iter().filter_map(health::serving).take(ITEMS_MAX).collect();
+    if !items.is_empty() {
+        all.push(Finding { items, ..finding(STANDBY) });
+    }
+    all
 }
 
 /// A server may come several times.

@@ -450,6 +450,7 @@ Code::EgressHostUnlisted => (Cause::Request, sentence, format!("Give the host a 
             sentence,
             "Check that the upstream runs, and that the nodes reach it at this address.".to_owned(),
         ),
+        Code::CircuitOpen => (Cause::Upstream, sentence, format!("See why it fails: `octeliumctl get upstreams {service}`.")),
         _ if code.text().starts_with("UPSTREAM_") => (Cause::Upstream, sentence, see()),
         _ if code.status().is_client_error() => (Cause::Request, sentence, see()),
         _ => (Cause::Gateway, sentence, see()),

@@ -43,8 +43,8 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
         })
         .filter(|route| seen.insert(&route.uid));
     let all = asked.flat_map(|route| {
-        let sentences: BTreeSet<_> =
-            route.balancing().reports().filter_map(fault_of).chain(targets(views, route)).collect();
+        let of_endpoints = route.balancing().reports().filter_map(|one| serving(&one).or_else(|| fault_of(&one)));
+        let sentences: BTreeSet<_> = of_endpoints.chain(targets(views, route)).collect();
         sentences
             .into_iter()
             .take(PROBLEMS_MAX)
@@ -53,14 +53,21 @@ pub(super) fn problems(views: &Views, scope: &Scope, services: &[String]) -> Vec
     all.take(ROWS_MAX * PROBLEMS_MAX).collect()
 }
 
+/// A sentence, if the endpoint is a standby that serves.
+pub(crate) fn serving(report: &Report) -> Option<String> {
+    report.is_serving.then(|| format!("The standby {} gets the requests.", report.origin))
+}
+
 /// A sentence, if the endpoint is left out.
-pub(crate) fn fault_of(Report { origin, condition, .. }: Report) -> Option<String> {
+pub(crate) fn fault_of(Report { origin, condition, .. }: &Report) -> Option<String> {
     Some(match condition {
-        Condition::Ready | Condition::Recovering => return None,
+        Condition::Ready | Condition::Recovering | Condition::HalfOpen => return None,
         Condition::Ejected(Fault::Unreachable) => format!("The endpoint {origin} can't be reached."),
         Condition::Unhealthy(fault) => format!("The endpoint {origin} fails its health check ({fault})."),
         Condition::Ejected(fault) => format!("The endpoint {origin} is ejected ({fault})."),
         Condition::EjectedForOne(fault) => format!("The endpoint {origin} is ejected for one caller ({fault})."),
+        Condition::Open(fault) => format!("The circuit of {origin} is open ({fault})."),
+        Condition::OpenForOne(fault) => format!("The circuit of {origin} is open for one caller ({fault})."),
     })
 }
 

@@ -85,7 +85,7 @@ impl Files {
             Err(failed) => {
                 // After any other failure the batch may exist, and the leader looks for it.
                 if failed.cause == Cause::Credential
-                    || failed.rejection.code == Code::UpstreamUnreachable
+                    || matches!(failed.rejection.code, Code::UpstreamUnreachable | Code::CircuitOpen)
                     || failed.response.as_ref().is_some_and(|response| response.status.is_client_error())
                 {
                     reservation.refused().await;

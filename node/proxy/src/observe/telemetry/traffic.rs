@@ -97,7 +97,7 @@ impl Verdict {
 #[cold]
 fn failed_caller(exchange: &Exchange, route: Option<&Route>, response: &ResponseSummary) -> u16 {
     let code = exchange.outcome.rejection.as_ref().map(|rejection| rejection.code);
-    let is_of_upstream = code.is_none_or(|code| code.text().starts_with("UPSTREAM_"));
+    let is_of_upstream = code.is_none_or(|code| code == Code::CircuitOpen || code.text().starts_with("UPSTREAM_"));
     let has_grpc_fault = response.grpc_status.as_ref().is_some_and(|status| grpc::status::is_server_error(status.code));
     match (code, response.status) {
         _ if is_of_upstream && route.is_some_and(service::judges_each_target) => 0,

@@ -8,10 +8,10 @@ use std::{
 use http::header;
 use octelium_actors::router::{
     Delivery, EffectiveConfig, Route, Routes,
-    balancing::{self, Caller, Standing},
+    balancing::{self, Caller, Sender, Standing},
     health_check::Probe,
 };
-use octelium_http::{Body, Request, Response, TimeLimit};
+use octelium_http::{Body, Detail, Request, Response, TimeLimit};
 use octelium_http1::SendError;
 
 use super::{
@@ -28,7 +28,7 @@ use crate::{
     decision::in_flight,
     exchange::Exchange,
     observe::telemetry::timeline::Operation,
-    respond::Rejection,
+    respond::{Code, Rejection},
     upstream::{
         header_rules,
         persistence::{Persistence, Served},
@@ -178,23 +178,32 @@ impl Forwarder {
         let prefix = exchange.outcome.prefix.filter(|_| sticky.is_none());
         let key = sticky.or(prefix).or_else(|| is_weighted.then(|| self.endpoints.random.next()));
         let (table, tie) = (&attempt.route.balancing().table, sticky.or(prefix));
-        let id = exchange.request.owner().caller;
         // A prefix yields to a recent failure, so that a retry goes elsewhere.
         let is_sticky = persistence.map_or(sticky.is_some(), |it| it.is_known);
-        let caller = Caller { id, key: tie.unwrap_or_else(|| self.endpoints.random.next()), is_sticky };
-        let standings =
-            table.standings(delivery, destinations.iter().map(|one| one.identity(delivery)), caller, balancing::now());
+        let caller = health::caller(&exchange.request, tie.unwrap_or_else(|| self.endpoints.random.next()), is_sticky);
+        let identities = destinations.iter().map(|one| (one.identity(delivery), *one.share));
+        let standings = table.standings(delivery, identities, caller, balancing::now());
         destinations.iter_mut().zip(standings).for_each(|(destination, standing)| destination.standing = standing);
         if let Some(key) = key {
-            destinations.sort_by_cached_key(|destination| destination.rank(key));
+            destinations.sort_by_cached_key(|destination| (destination.share.is_standby, destination.rank(key)));
         }
         let preferred = persistence.and_then(|it| prefer_pinned(&mut destinations, it));
+        let mut open_ms = 0;
+        if delivery.refuses() {
+            open_ms = destinations.iter().map(|one| one.standing.open_ms()).min().unwrap_or_default();
+            destinations.retain(|one| one.standing.open_ms() == 0);
+        }
         if let Some(prefix) = prefix {
             let best = destinations.iter().map(|destination| destination.standing.rank()).min();
             self.defer_overloaded(&mut destinations, prefix, |destination| Some(destination.standing.rank()) == best);
         }
         while let Some(index) = self.choose(&destinations, key.is_some()) {
             let destination = destinations.remove(index);
+            let Some(observation) = Observation::begin(table, delivery, destination, caller) else {
+                // Another request has just taken the trial.
+                open_ms = 1;
+                continue;
+            };
             let guard = self.endpoints.count(destination.key());
             exchange.outcome.load = prefix.map(|prefix| self.count_load(&destination, prefix));
             resends.is_due = false;
@@ -219,7 +228,6 @@ impl Forwarder {
             exchange.request.timeline.begin(|| Operation::Attempt(upstream.clone()));
             let replay = || replayable.body();
             let sending = pin!(self.send_once(destination, attempt.routes, request, &replay));
-            let observation = Observation::begin(table, delivery, destination, caller.id);
             // Set beforehand, as a model's time limit drops this future.
             exchange.outcome.has_spare_endpoint = destinations.iter().any(|other| other.standing.is_well());
             let sent = in_flight::or_revoked(exchange, pin!(observation.watch(sending, &destinations))).await??;
@@ -229,12 +237,15 @@ impl Forwarder {
                 Ok(_) => {
                     exchange.outcome.endpoint = Some(guard);
                     if let (Some(preferred), Some(persistence)) = (preferred, &mut exchange.outcome.persistence) {
-                        persistence.served = Some(Served { endpoint: destination.id(), preferred });
+                        // A standby keeps no callers.
+                        let endpoint = if destination.share.is_standby { preferred } else { destination.id() };
+                        persistence.served = Some(Served { endpoint, preferred });
                     }
                 }
                 Err(SendError::Connect(_) | SendError::ConnectTimeout(_)) => {
                     failure = Some(sent);
-                    if Instant::now() < connect_by {
+                    let has_standby = destinations.iter().any(|other| other.standing.is_ready_standby());
+                    if has_standby || Instant::now() < connect_by {
                         continue;
                     }
                     break;
@@ -251,13 +262,17 @@ impl Forwarder {
             }
             return Ok(sent);
         }
+        if failure.is_none() && open_ms > 0 {
+            let rejection = Rejection::new(Code::CircuitOpen, "the circuit of each endpoint is open for this caller");
+            return Err(rejection.with_detail(Detail::Pause(Duration::from_millis(open_ms.into()))));
+        }
         Ok(failure.unwrap_or(Err(SendError::Closed)))
     }
 }
 
 /// Moves the caller's own destination to the front, if it is still there. Returns the ID of the first.
 fn prefer_pinned(destinations: &mut [Destination<'_>], persistence: &Persistence) -> Option<u64> {
-    if let Some(at) = destinations.iter().position(|one| one.id() == persistence.endpoint()) {
+    if let Some(at) = destinations.iter().position(|one| one.id() == persistence.endpoint() && !one.share.is_standby) {
         if persistence.is_known && destinations[at].standing.keeps_callers() {
             destinations[at].standing = Standing::default();
         }
@@ -268,7 +283,7 @@ fn prefer_pinned(destinations: &mut [Destination<'_>], persistence: &Persistence
 
 /// Whether a call waits, because no endpoint has passed its `grpcHealthCheck` and some are still to be asked.
 fn awaits_first_check(route: &Route, delivery: &Delivery) -> bool {
-    let anybody = Caller { id: 0, key: 0, is_sticky: true };
+    let anybody = Caller { id: 0, key: 0, is_sticky: true, sender: Sender::default() };
     delivery.health_check.as_ref().is_some_and(|check| matches!(check.probe, Probe::Grpc(_)))
         && health::standings(route, delivery, anybody).into_iter().min().is_some_and(Standing::is_pending)
 }

@@ -4,14 +4,14 @@ use std::{cell::Cell, pin::Pin, sync::Arc, time::Duration};
 
 use octelium_actors::router::{
     Delivery, Route,
-    balancing::{Begun, Caller, Endpoint, Fault, Standing, Table, now},
+    balancing::{Begun, Caller, Endpoint, Fault, Sender, Standing, Table, now},
 };
 use octelium_http::Response;
 use octelium_http1::SendError;
 use tokio::time::timeout;
 
 use super::destinations::Destination;
-use crate::grpc;
+use crate::{exchange::Request, grpc};
 
 /// A caller that leaves sooner says nothing about the endpoint.
 const GIVEN_UP_MS: u64 = 100;
@@ -19,10 +19,17 @@ const GIVEN_UP_MS: u64 = 100;
 const OVERDUE: Duration = Duration::from_secs(5);
 const OVERDUE_FACTOR: u64 = 4;
 
+/// The caller of a request that has this key.
+pub(crate) fn caller(request: &Request, key: u64, is_sticky: bool) -> Caller {
+    let id = request.owner().caller;
+    let sender = Sender { party: request.team.or(request.user), id: request.user.unwrap_or(id) };
+    Caller { id, key, is_sticky, sender }
+}
+
 /// The standing of each of a configuration's listed endpoints; empty if all are well.
 pub(crate) fn standings(route: &Route, delivery: &Delivery, caller: Caller) -> Vec<Standing> {
     let all = delivery.shares.iter().zip(&delivery.endpoints);
-    let all = all.map(|(share, upstream)| (delivery.id_of(share), &*upstream.pool_key));
+    let all = all.map(|(share, upstream)| ((delivery.id_of(share), &*upstream.pool_key), *share));
     route.balancing().table.standings(delivery, all, caller, now())
 }
 
@@ -47,11 +54,17 @@ pub(super) struct Observation<'a> {
 }
 
 impl<'a> Observation<'a> {
-    pub(super) fn begin(table: &'a Table, delivery: &'a Delivery, destination: Destination<'_>, caller: u64) -> Self {
+    /// `None` if the endpoint's circuit breaker refuses the request.
+    pub(super) fn begin(
+        table: &'a Table,
+        delivery: &'a Delivery,
+        destination: Destination<'_>,
+        caller: Caller,
+    ) -> Option<Self> {
         let now = now();
         let endpoint = table.get(delivery, destination.identity(delivery), now);
-        let begun = table.begin(&endpoint, caller, now);
-        Self { table, delivery, endpoint, begun, is_counted: Cell::new(false) }
+        let begun = table.begin(&endpoint, caller, now)?;
+        Some(Self { table, delivery, endpoint, begun, is_counted: Cell::new(false) })
     }
 
     /// Waits for `sending`. If the endpoint answers nothing meanwhile, unlike the `others`, that counts as a failure: a time limit
@@ -118,6 +131,9 @@ impl Drop for Observation<'_> {
     fn drop(&mut self) {
         if !self.is_counted.get() {
             self.fail_if_silent_for(GIVEN_UP_MS.max(self.endpoint.slowest_ms()));
+        }
+        if !self.is_counted.get() {
+            self.table.abandoned(&self.endpoint, self.begun);
         }
     }
 }

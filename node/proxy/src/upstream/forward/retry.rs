@@ -14,7 +14,13 @@ use super::{
     balance::{Attempt, ReplayableRequest},
     code,
 };
-use crate::{Now, decision::in_flight, exchange::Exchange, inbound::body, respond::Rejection};
+use crate::{
+    Now,
+    decision::in_flight,
+    exchange::Exchange,
+    inbound::body,
+    respond::{Code, Rejection},
+};
 
 /// The largest body that is buffered only so that it can be sent again with a person's renewed token.
 const RENEWAL_BODY_BYTES_MAX: u64 = 1 << 20;
@@ -44,8 +50,12 @@ impl Forwarder {
         });
         let began = Instant::now();
         let (mut attempts, mut pause) = (0, Duration::ZERO);
+        let mut earlier = None;
         loop {
-            let sent = self.balance(exchange, attempt, delivery, &replayable).await?;
+            let sent = match self.balance(exchange, attempt, delivery, &replayable).await {
+                Err(rejection) if rejection.code == Code::CircuitOpen => return earlier.ok_or(rejection),
+                sent => sent?,
+            };
             if let (Some(client), Ok(response)) = (personal, &sent)
                 && let Some(asking) =
                     self.user_tokens.step_up(client, exchange, attempt.route, attempt.routes, response)
@@ -89,8 +99,9 @@ impl Forwarder {
                 return Ok(sent);
             }
             let is_refused = sent.as_ref().is_ok_and(|response| response.status == StatusCode::UNAUTHORIZED);
-            // Releases the connection and the endpoint during the pause.
-            drop(sent);
+            // Releases the connection and the endpoint during the pause. But if a breaker refuses the retry, the caller needs this
+            // outcome, since the refusal would say that nothing was sent.
+            earlier = delivery.refuses().then_some(sent);
             exchange.outcome.endpoint = None;
             in_flight::or_revoked(exchange, pin!(sleep(wait))).await?;
             if let Some(auth) = attempt.config.auth.as_deref()
