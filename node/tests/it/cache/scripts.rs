@@ -80,3 +80,57 @@ async fn the_cache_is_bypassed_if_later_edits_decide_whether_a_script_runs() {
         assert_eq!((told(&answer), &*answer.text()), ("fwd=bypass; detail=order", text));
     }
 }
+
+#[tokio::test]
+async fn apply_warns_where_a_cache_would_give_one_callers_response_to_the_next() {
+    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let warnings = async |service: Value| {
+        let mut all = cluster.api.apply(&[service]).await.results.remove(0).warnings;
+        all.retain(|warning| warning.contains("pluginOrder"));
+        all
+    };
+    let by_type = |plugins: &[Value]| with_http(&upstream.url(), json!({ "plugins": plugins }));
+    let as_written =
+        |plugins: &[Value]| with_http(&upstream.url(), json!({ "plugins": plugins, "pluginOrder": "AS_WRITTEN" }));
+    let keyed = |key: &str| plugin("cache", json!({ "cache": { "key": { "eval": key } } }));
+    let by_uri = || keyed("ctx.request.http.uri");
+    let by_default = || plugin("cache", json!({ "cache": {} }));
+    let lua =
+        |body: &str| plugin("script", json!({ "lua": { "inline": format!("function onResponse(c) {body} end") } }));
+    let address = || lua("octelium.req.setResponseHeader('X-Address', c.request['ip'])");
+    let limit = || plugin("limit", json!({ "rateLimit": { "limit": 5, "window": "1m" } }));
+
+    let found = warnings(by_type(&[script(), by_uri()])).await;
+    let start = "spec.config.http.plugins: the cache `cache` can store what `script` makes for one caller";
+    assert!(found.len() == 1 && found[0].starts_with(start), "{found:?}");
+
+    let mut inheriting = by_type(&[by_uri()]);
+    inheriting["spec"]["dynamicConfig"] = json!({
+        "configs": [{ "name": "child", "parent": "default", "http": { "plugins": [script()] } }],
+        "rules": [{ "condition": { "matchAny": true }, "configName": "child" }],
+    });
+    let mut cases = vec![
+        (as_written(&[script(), by_uri()]), 0),
+        (as_written(&[by_uri(), script()]), 1),
+        (by_type(&[script(), by_default()]), 0),
+        (by_type(&[script(), keyed("ctx.request.http.uri + ctx.user.metadata.uid")]), 0),
+        (by_type(&[lua("octelium.req.setResponseHeader('X-Frame-Options', 'DENY')"), by_uri()]), 0),
+        (by_type(&[lua("log.info(c.user.metadata.name)"), by_uri()]), 0),
+        (by_type(&[address(), keyed("ctx.request.http.uri + ctx.request.ip")]), 0),
+        (crate::fixtures::cache::anonymous(by_type(&[address(), by_default()])), 1),
+        (by_type(&[by_uri(), limit()]), 0),
+        (as_written(&[by_uri(), limit()]), 1),
+        (inheriting, 1),
+    ];
+    if cfg!(feature = "ext-proc") {
+        let processor = |headers: &str| {
+            let block = json!({ "address": upstream.address, "processingMode": { "responseHeaderMode": headers } });
+            plugin("processor", json!({ "extProc": block }))
+        };
+        cases.extend([(by_type(&[processor("SEND"), by_uri()]), 1), (by_type(&[processor("SKIP"), by_uri()]), 0)]);
+    }
+    for (index, (mut service, expected)) in cases.into_iter().enumerate() {
+        service["metadata"]["name"] = json!(format!("svc-{index}"));
+        assert_eq!(warnings(service.clone()).await.len(), expected, "{service}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Warns of what reads as a restriction but admits callers, or restricts nothing. Each trap is named once, by the change that makes it.
 
+mod caches;
 pub(super) mod marks;
 mod paths;
 
@@ -82,7 +83,7 @@ impl Plan {
         let service = rules::service_spec(object);
         let has_allow = service.is_some_and(|spec| spec.allow.is_some());
 
-        let mut found = Vec::new();
+        let mut found = service.map(caches::leaks).unwrap_or_default();
         for (path, policy) in rules::policies(object) {
             for (index, rule) in rules::allowing(&policy) {
                 found.extend(
