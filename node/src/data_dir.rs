@@ -21,6 +21,8 @@ pub const RECORDS: &str = "records";
 pub const RECORD_CHAIN: &str = "record-chain";
 /// In the data directory: what the node has lost before its time.
 pub const GAPS: &str = "gaps";
+/// In the data directory: there while the node serves, so a start that finds it follows a crash.
+pub const RUNNING: &str = "running";
 /// In the data directory: the backup that `octelium-node found` hands to the node.
 pub const BACKUP: &str = "found.backup";
 

@@ -21,6 +21,7 @@ use octelium_proxy::{
     llm::conversations::Conversations,
     shutdown::{Shutdown, Timeouts},
 };
+use octelium_records::gaps::RunningFile;
 
 use self::{
     claim::Claimed,
@@ -35,7 +36,7 @@ use crate::{
     pod::Pod,
     served::Served,
     tasks::{Monitor, Tasks},
-    telemetry::{access_log::Writer, metrics},
+    telemetry::{access_log::Writer, metrics, running},
 };
 
 /// A running node.
@@ -61,6 +62,7 @@ pub struct Node {
     drain_delay: Duration,
     drain_timeouts: Timeouts,
     writer: Writer,
+    running_file: Arc<RunningFile>,
     tasks: Tasks,
     admin_socket: AdminSocket,
     served: Arc<Served>,
@@ -89,6 +91,7 @@ impl Node {
         let reserve = octelium_records::reserve::Reserve { free_bytes_min: config.access_log_free_bytes_min };
         plane.control.load_last_uses(last_uses, plane.is_new_cluster, reserve);
         crate::data_dir::start_room::keep(&config.data_dir);
+        let running_file = running::start(config, claimed.gaps.clone(), &plane.control, &mut tasks).await?;
         let serving = Box::pin(serving::start(config, &mut claimed, &replicated, &plane, &mut tasks)).await?;
         crate::archive::start(config, &plane.control, claimed.records.clone(), &mut tasks);
         crate::probes::start(config, &plane.control, &mut tasks);
@@ -160,6 +163,7 @@ impl Node {
                 long_work: config.model_drain_timeout.max(config.drain_timeout),
             },
             writer,
+            running_file,
             tasks,
             admin_socket,
             served,

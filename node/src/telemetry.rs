@@ -12,3 +12,4 @@ pub mod recent;
 pub mod recent_log;
 pub mod records;
 pub(crate) mod redact;
+pub(crate) mod running;

@@ -5,6 +5,7 @@ pub(crate) mod batches;
 pub(crate) mod budgets;
 pub(crate) mod cache;
 pub mod content;
+mod crashes;
 pub(crate) mod erasure;
 pub(crate) mod last_uses;
 mod limited;

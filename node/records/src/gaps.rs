@@ -3,6 +3,7 @@
 //! Data that waits in memory for a failing disk has a *waiting* gap, which nobody is shown. It is withdrawn once the data is
 //! written. A start that still finds it knows that the data is lost.
 
+mod crashes;
 mod file;
 mod words;
 
@@ -12,7 +13,10 @@ use parking_lot::Mutex;
 use prost::{Enumeration, Message};
 
 use self::file::File;
-pub use self::words::describe;
+pub use self::{
+    crashes::{Crash, RunningFile},
+    words::describe,
+};
 use crate::access::{Now, Owner, Share};
 
 const SECOND: i64 = 1_000_000_000;
@@ -186,6 +190,7 @@ pub struct Gaps {
 #[derive(Default)]
 struct State {
     gaps: Vec<Gap>,
+    crashes: Vec<Crash>,
     has_changed: bool,
     counted: i64,
     latest: i64,
@@ -278,18 +283,21 @@ impl Gaps {
         let stored = file.read_once()?;
 
         let mut state = self.state.lock();
-        for mut gap in stored {
+        for mut gap in stored.gaps {
             if gap.is_waiting {
                 let until = round_up(state.latest).max(gap.since);
                 gap = Gap { is_waiting: false, until, noted: state.counted, ..gap };
             }
             state.add(gap);
         }
-        let changed = std::mem::take(&mut state.has_changed).then(|| state.gaps.clone());
+        for crash in stored.crashes {
+            crashes::add(&mut state.crashes, crash);
+        }
+        let changed = std::mem::take(&mut state.has_changed).then(|| (state.gaps.clone(), state.crashes.clone()));
         drop(state);
 
-        if let Some(gaps) = changed {
-            file.write(gaps).inspect_err(|_| self.state.lock().has_changed = true)?;
+        if let Some((gaps, crashes)) = changed {
+            file.write(gaps, crashes).inspect_err(|_| self.state.lock().has_changed = true)?;
         }
         file.allocate()
     }

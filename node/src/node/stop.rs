@@ -9,7 +9,10 @@ use octelium_proxy::shutdown::{LAST_REQUESTS_WITHIN, Phase, Shutdown};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{Node, serving::Serving};
-use crate::{cluster, telemetry::metrics::readiness::Leaving};
+use crate::{
+    cluster,
+    telemetry::{metrics::readiness::Leaving, running},
+};
 
 /// How long a restart keeps callers waiting for the sake of telemetry.
 const TELEMETRY_WITHIN: Duration = Duration::from_millis(400);
@@ -198,6 +201,7 @@ impl Node {
             self.supervisor.release_leases(),
             self.supervisor.close_accounts()
         );
+        running::finish(self.running_file).await;
         let pod = self.pod.as_ref().filter(|_| !shutdown.0.is_restart());
         if let Some(departure) = pod.and_then(|pod| pod.departure(&self.replica, told_at)) {
             shutdown.0.unless_forced(Box::pin(self.control.finish_handover(departure))).await;

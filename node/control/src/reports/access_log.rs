@@ -51,7 +51,7 @@ use self::{
     scan::Start,
     selection::{Own, Selection},
 };
-use super::{content, scope::Scope};
+use super::{content, crashes, scope::Scope};
 use crate::{
     Inner,
     change::{
@@ -156,7 +156,10 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
     let Some(_turn) = inner.searches.try_scan(selection.is_limited()) else { return Ok(nodes::BUSY.to_vec()) };
 
     Ok(match question {
-        Question::SumRecords => confirmed(summary::of_node(source, selection, after)),
+        Question::SumRecords => {
+            let crash = crashes::warning(inner, scope, &selection.filter.service, &selection.period);
+            confirmed(summary::of_node(source, selection, after, crash))
+        }
         _ if !has_records(source) => Vec::new(),
         Question::SumTask => task_totals::of_node(source, &selection, after),
         _ => {

@@ -23,6 +23,7 @@ use crate::{
     change::rejection::Rejection,
     reports::{
         access_log::{SKIP_SILENT, Source},
+        crashes,
         scope::{self, Scope},
     },
 };
@@ -45,10 +46,18 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, body: &[u8]) -> Reply {
     match question.is_about_health {
         true => report.problems = health::problems(views, scope, &question.services),
         false => {
-            report.failing_exports = source.filter(|_| *scope == Scope::All).map(Source::warnings).unwrap_or_default()
+            report.failing_exports = source.filter(|_| *scope == Scope::All).map(Source::warnings).unwrap_or_default();
+            report.warnings.extend(crash_warning(inner, scope, &question));
         }
     }
     Ok(report.encode_to_vec())
+}
+
+fn crash_warning(inner: &Inner, scope: &Scope, question: &Question) -> Option<String> {
+    let nanos = |seconds: u64| i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(1_000_000_000);
+    let period = question.period();
+    let service = if let [only] = &question.services[..] { only.as_str() } else { "" };
+    crashes::warning(inner, scope, service, &(nanos(period.start)..nanos(period.end)))
 }
 
 /// The figures of all nodes that answer.

@@ -12,7 +12,7 @@ use std::{
 
 use prost::Message;
 
-use super::Gap;
+use super::{Crash, Gap};
 use crate::{
     reserve::Reserve,
     versioned::{Error, Format},
@@ -22,12 +22,15 @@ const FORMAT: Format = Format { magic: *b"OCTLGAPS", version: 1 };
 const SLOT_BYTES: u64 = 64 << 10;
 
 #[derive(Message)]
-struct Slot {
+pub struct Slot {
     /// The higher one is newer. Even numbers are in the first slot.
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(message, repeated, tag = "2")]
-    gaps: Vec<Gap>,
+    pub gaps: Vec<Gap>,
+    /// Releases up to 0.6.0 skip these.
+    #[prost(message, repeated, tag = "3")]
+    pub crashes: Vec<Crash>,
 }
 
 #[derive(Default)]
@@ -44,10 +47,10 @@ impl File {
         Self { path, ..Self::default() }
     }
 
-    /// The stored gaps at the first call that succeeds, and none afterwards.
-    pub fn read_once(&mut self) -> io::Result<Vec<Gap>> {
+    /// What is stored at the first call that succeeds, and nothing afterwards.
+    pub fn read_once(&mut self) -> io::Result<Slot> {
         if self.is_read {
-            return Ok(Vec::new());
+            return Ok(Slot::default());
         }
         let mut bytes = Vec::new();
         match fs::File::open(&self.path) {
@@ -55,12 +58,12 @@ impl File {
             file => drop(file?.take(2 * SLOT_BYTES).read_to_end(&mut bytes)?),
         }
 
-        let mut newest = Vec::new();
+        let mut newest = Slot::default();
         for slot in bytes.chunks(SLOT_BYTES as usize).map(parse) {
             match slot {
                 Ok(slot) if slot.number >= self.next_number => {
                     self.next_number = slot.number.wrapping_add(1);
-                    newest = slot.gaps;
+                    newest = slot;
                 }
                 Ok(_) | Err(Error::Damaged) => {}
                 Err(error) => return Err(io::Error::other(error)),
@@ -73,9 +76,9 @@ impl File {
         Ok(newest)
     }
 
-    pub fn write(&mut self, gaps: Vec<Gap>) -> io::Result<()> {
+    pub fn write(&mut self, gaps: Vec<Gap>, crashes: Vec<Crash>) -> io::Result<()> {
         let number = self.next_number;
-        let slot = FORMAT.encode(&Slot { number, gaps }.encode_to_vec());
+        let slot = FORMAT.encode(&Slot { number, gaps, crashes }.encode_to_vec());
         let bytes = [&(slot.len() as u32).to_le_bytes()[..], &slot].concat();
 
         let file = self.open()?;

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use octelium_records::{
     access::{Now, Owner},
-    gaps::{Cause, Data, Gap, Gaps, describe},
+    gaps::{Cause, Data, Gap, Gaps, RunningFile, describe},
     versioned::Format,
 };
 use tempfile::tempdir;
@@ -83,4 +83,31 @@ fn any_number_of_losses_fits_and_none_is_forgotten() {
         assert!(all.iter().any(has), "{hour}");
     }
     assert_eq!((describe(all).len(), path.metadata().unwrap().len()), (4, size));
+}
+
+#[test]
+fn a_process_that_did_not_stop_leaves_a_crash_and_no_gap() {
+    const MINUTE: i64 = HOUR / 60;
+    let directory = tempdir().unwrap();
+    let path = directory.path().join("gaps");
+    let run = |hour: i64| RunningFile::create(directory.path().join("running"), &start(&path), hour * HOUR);
+    let crashes = |hours: std::ops::Range<i64>| {
+        let found = start(&path).crashes(&(hours.start * HOUR..hours.end * HOUR));
+        Vec::from_iter(found.iter().map(|crash| (crash.since / MINUTE, crash.until / MINUTE)))
+    };
+
+    run(1).remove();
+    run(2).note(2 * HOUR + 30 * MINUTE);
+    assert_eq!(crashes(0..99), []);
+    run(3);
+    // It is down for a day.
+    run(27).remove();
+    assert_eq!(crashes(0..99), [(149, 240)]);
+    assert_eq!((crashes(0..2), crashes(4..99), kinds(&start(&path))), (vec![], vec![], vec![]));
+
+    for day in 2..70 {
+        run(24 * day);
+    }
+    let all = crashes(0..9999);
+    assert_eq!((all.len(), all[0].0, all[63].1), (64, 149, (24 * 68 + 1) * 60));
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use octelium_actors::traffic::{Cause, Ending, Source, Step, Table};
-use octelium_api::control::{GetTrafficRequest, GetTrafficResponse};
+use octelium_api::control::{AccessLogFilter, GetTrafficRequest, GetTrafficResponse, SummarizeAccessLogRequest};
 use octelium_records::{
     reserve::Reserve,
     statistics::{Store, TIERS},
@@ -124,7 +124,8 @@ async fn statistics_outlast_a_stop_and_a_kill_and_a_team_sees_only_its_own() {
     let api = gateway.api_at(0).await;
     for seconds in [300, 3600, DAY, 3 * DAY, 14 * DAY, 1000 * DAY] {
         let all = traffic(&api, since(seconds), 112).await;
-        assert!(all.warnings.is_empty() && all.total.unwrap().p50_microseconds > 0, "{all:?}");
+        assert!(all.warnings.len() == 1 && all.warnings[0].contains("has crashed"), "{all:?}");
+        assert!(all.total.unwrap().p50_microseconds > 0, "{all:?}");
         assert!(all.until.unwrap().seconds - all.since.unwrap().seconds <= all.counted_seconds as i64, "{all:?}");
         traffic(&api.with(&lead), since(seconds), 10).await;
     }
@@ -140,6 +141,51 @@ async fn statistics_outlast_a_stop_and_a_kill_and_a_team_sees_only_its_own() {
     ] {
         assert_eq!(api.control().get_traffic(request).await.unwrap_err().code(), tonic::Code::InvalidArgument);
     }
+}
+
+/// The warnings of `top` and of `traffic` about crashes in the hour that ended so many seconds ago.
+async fn crash_warnings(api: &Api, service: &str, until_seconds: u32) -> [String; 2] {
+    let filter = AccessLogFilter {
+        service: service.to_owned(),
+        since_milliseconds: u64::from(until_seconds + 3600) * 1000,
+        until_milliseconds: u64::from(until_seconds) * 1000,
+        ..AccessLogFilter::default()
+    };
+    let top = api.control().summarize_access_log(SummarizeAccessLogRequest { filter: Some(filter) }).await;
+
+    let services = Vec::from_iter((!service.is_empty()).then(|| service.to_owned()));
+    let request = GetTrafficRequest { services, until_seconds, ..since(until_seconds + 3600) };
+    let traffic = api.control().get_traffic(request).await;
+
+    [top.unwrap().into_inner().warnings, traffic.unwrap().into_inner().warnings]
+        .map(|all| all.into_iter().filter(|warning| warning.contains("crashed")).collect::<String>())
+}
+
+#[tokio::test]
+async fn top_and_traffic_name_a_crash_and_where_the_exact_counts_are() {
+    let (mut gateway, upstream) = tokio::join!(Gateway::start(), Upstream::ok());
+    let mut paid = anonymous("paid", &upstream.url(), json!({}));
+    paid["spec"]["metering"] = json!({});
+    gateway.apply(&[anonymous("web", &upstream.url(), json!({})), paid]).await;
+
+    assert_eq!(gateway.nodes[0].process.take().unwrap().signal("TERM").await.code, Some(0));
+    gateway.nodes[0].restart().await;
+    assert_eq!(crash_warnings(&gateway.api_at(0).await, "", 0).await, ["", ""]);
+
+    gateway.nodes[0].process.take().unwrap().kill().await;
+    gateway.nodes[0].restart().await;
+    let api = gateway.api_at(0).await;
+    for (service, remedy) in [
+        ("paid", "; `octeliumctl get usage --service paid` has exact counts"),
+        ("web", "run `octeliumctl set service web --metered`"),
+        ("", "`octeliumctl set service NAME --metered` meters one"),
+    ] {
+        for warning in crash_warnings(&api, service, 0).await {
+            let has_period = warning.contains(" has crashed, and may lack requests from 2");
+            assert!(warning.starts_with("node ") && has_period && warning.ends_with(remedy), "{service}: {warning}");
+        }
+    }
+    assert_eq!(crash_warnings(&api, "", 3600).await, ["", ""]);
 }
 
 #[tokio::test]

@@ -58,14 +58,19 @@ impl Group {
     }
 }
 
-/// A node's answer in one round.
-pub fn of_node(source: &dyn Source, mut selection: Selection, after: Option<Position>) -> Vec<u8> {
+/// A node's answer in one round. `crash` is the warning about its crashes in that period.
+pub fn of_node(
+    source: &dyn Source,
+    mut selection: Selection,
+    after: Option<Position>,
+    crash: Option<String>,
+) -> Vec<u8> {
     let mut warnings = if selection.is_limited() { Vec::new() } else { source.warnings() };
     if let (Some(ring), None) = (source.ring(), source.records()) {
         selection.period.start = selection.period.start.max(scan::whole_since(ring, selection.now));
     }
     let (mut groups, mut bytes) = (BTreeMap::new(), 0);
-    let progress = scan::scan(source, &selection, after, &mut |record, _| {
+    let mut progress = scan::scan(source, &selection, after, &mut |record, _| {
         let key = [record.service, record.user, record.code];
         let Group { traffic, microseconds, first_tokens } = groups.entry(key.join(" ")).or_insert_with_key(|names| {
             bytes += ITEM_BYTES + names.len();
@@ -81,6 +86,7 @@ pub fn of_node(source: &dyn Source, mut selection: Selection, after: Option<Posi
         bytes += ITEM_BYTES;
         if bytes < PAGE_BYTES_MAX { Step::Continue } else { Step::Stop }
     });
+    progress.faults.extend(crash);
     let reached = scan::decode(&progress.next).map(|next| next.nanos).or(progress.kept_since).unwrap_or(0);
     let covered = selection.period.end.min(selection.now) - reached.max(selection.period.start);
     warnings.extend((!has_records(source)).then(|| NO_RECORDS.to_owned()));
