@@ -189,3 +189,27 @@ async fn nobody_is_shown_more_than_they_may_read() {
     assert_lines(&text, &["ctx.user.spec.groups is withheld", r#"? !("hidden-admins" in ctx.user.spec.groups)"#]);
     assert!(!text.contains("hidden-group"), "{text}");
 }
+
+#[tokio::test]
+async fn a_private_service_is_named_at_its_public_host_only_to_those_who_may_read_it() {
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[service("orders", "http://orders.test", json!({ "isPublic": false }))]).await;
+    let methods = "ctx.request.grpc.method in ['ExplainDecision', 'ExplainRequest', 'ReadAccessLog']";
+    let token = cluster.api.caller_of("asker", json!({ "authorization": inline(&[rule("ALLOW", methods)]) })).await;
+    let about = async |api: &Api, name: &str| {
+        let refused = cluster.call(&get(name, "/")).await;
+        assert_eq!(refused.short(), (404, "HOST_UNKNOWN"));
+        let sample = samples::request("GET", &format!("https://{name}.octelium.test/"));
+        let unsent = samples::try_sample(api, samples::user("asker"), sample).await.unwrap();
+        [explained(api, refused.decision()).await, unsent]
+    };
+
+    for told in about(&cluster.api, "orders").await {
+        assert_eq!(told.summary, "Service `orders.default` is private, so it doesn't answer at this host.");
+        assert_eq!(told.remedies[1].command, "octeliumctl set service orders spec.isPublic=true");
+    }
+
+    let asker = cluster.api.with(&token);
+    let words = |told: Explanation| (told.summary, told.detail, told.advice, told.service, told.notes, told.withheld);
+    assert_eq!(about(&asker, "orders").await.map(words), about(&asker, "nothing").await.map(words));
+}

@@ -13,6 +13,7 @@ mod keys;
 mod marks;
 mod outage;
 pub(crate) mod own;
+mod private;
 mod recorded;
 mod remedies;
 mod requirements;

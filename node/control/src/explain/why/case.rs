@@ -28,6 +28,8 @@ use super::Recorded;
 pub struct Case {
     pub(super) state: Arc<State>,
     pub(super) route: Option<Arc<Route>>,
+    /// Without a `route`: the private Service whose public host was asked for.
+    pub(super) private: Option<Arc<Route>>,
     /// For the Budgets of a sample.
     pub(super) routes: Option<Arc<Routes>>,
     pub(super) session: Option<Arc<SessionEntry>>,
@@ -100,6 +102,7 @@ impl Case {
         Self {
             state,
             route,
+            private: None,
             routes: None,
             session: None,
             is_assumed: false,

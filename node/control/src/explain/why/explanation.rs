@@ -79,6 +79,7 @@ impl Case {
         all.notes.extend(self.notes_on_marks(decided.verdict, &mut censor));
         self.add_remedies(&mut all, &sources, rights);
         self.advise_on_route(&mut all);
+        self.name_private_service(&mut all, rights);
         all.withheld = censor.withheld;
         all
     }

@@ -292,7 +292,7 @@ impl World {
         case.seen = Seen { refusal: case.seen.refusal.take(), ..record.seen() };
         case.record = Some(record.clone());
         case.marks = record.earlier_marks();
-        let Some(route) = route else { return case };
+        let Some(route) = route else { return Case { private: self.private_at(host).cloned(), ..case } };
         let egress = egress_host(route, record);
         case.seen.refusal = route.check_route().and_then(|()| route.check_egress(egress)).err();
         // A tunnel or a listener may have chosen the Service. Rules then saw another host than the record has.

@@ -72,6 +72,7 @@ impl World {
             if let Some(refusal) = case.seen.refusal.as_mut().filter(|_| !self.routes.ports.is_empty()) {
                 refusal.cause.push_str(", and no route of a Gateway matches the request");
             }
+            case.private = self.private_at(&url.host).cloned();
             let (method, path) = (sample.method.clone(), url.target.split('?').next().unwrap_or_default().to_owned());
             case.seen.request = OwnedRequest { method, path, host: url.host, ..OwnedRequest::default() };
             return Ok(case);
@@ -156,7 +157,9 @@ impl World {
         if *scope == Scope::All {
             return Ok(());
         }
-        let route = self.locate(&mut url(&sample.url)?, sample).map(|(route, _)| route);
+        let mut url = url(&sample.url)?;
+        let route = self.locate(&mut url, sample).map(|(route, _)| route);
+        let route = route.or_else(|| self.private_at(&url.host).filter(|route| scope.has(&route.reference.name)));
         let is_shared = |route: &Route| {
             let named = [(Kind::User, &caller.user), (Kind::Credential, &caller.key), (Kind::Session, &caller.session)];
             let object = &named.into_iter().find_map(|(kind, name)| self.state.by_name(kind, name))?.object;
