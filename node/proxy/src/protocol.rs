@@ -327,7 +327,9 @@ pub(crate) fn foresee(exchange: &Exchange, route: &Route, config: Option<&Effect
         Protocol::Http => config.and_then(|config| check_plain(exchange, route, config).err()),
         Protocol::Grpc(_) | Protocol::A2a(_) => None,
     };
-    obstacle.map_or(Ok(()), Err)
+    // A plugin may answer in place of an upstream.
+    let forwarding = config.filter(|config| config.plugins.is_empty());
+    obstacle.or_else(|| crate::decision::configure::unselected(route, Some(forwarding?))).map_or(Ok(()), Err)
 }
 
 /// Refuses a plain request that would reach a route of models or an MCP endpoint at its upstream.

@@ -60,7 +60,7 @@ async fn the_served_examples_behave_as_they_read() {
     assert_eq!(stage.v1.only().target, "/users");
     assert_eq!(stage.status(get("my-api", "/v2/users").token(&dev)).await, 200);
     assert_eq!(stage.v2.only().target, "/users");
-    assert_eq!(stage.status(get("my-api", "/v1/users").token(&token)).await, 502, "in neither group");
+    assert_eq!(stage.status(get("my-api", "/v1/users").token(&token)).await, 404, "in neither group");
 
     // 07
     api.apply(&[secret("access-token-1", "t0ken-1"), secret("access-token-2", "t0ken-2")]).await;

@@ -128,17 +128,26 @@ async fn the_first_rule_that_holds_chooses_the_configuration() {
 }
 
 #[tokio::test]
-async fn without_a_default_nothing_is_chosen_for_what_no_rule_matches() {
+async fn without_a_default_upstream_what_no_rule_selects_is_not_found() {
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
-    let spec = json!({
-        "config": null,
-        "dynamicConfig": { "configs": [config("only", &upstream.url(), "/only")], "rules": [choice(r#"ctx.request.http.path == "/yes""#, "only")] },
-    });
-    cluster.api.apply(&[service("svc", &upstream.url(), spec)]).await;
     let token = cluster.api.caller("alice").await;
-    assert_eq!(cluster.call(&get("svc", "/no").token(&token)).await.short(), (502, "UPSTREAM_MISSING"));
-    assert_eq!(cluster.call(&get("svc", "/yes").token(&token)).await.status, 200);
-    assert_eq!(upstream.only().target, "/only/yes");
+    let dynamic = json!({
+        "configs": [config("only", &upstream.url(), "/only"), { "name": "empty", "http": { "maxBodySize": 10 } }],
+        "rules": [choice(r#"ctx.request.http.path == "/yes""#, "only"), choice(r#"ctx.request.http.path == "/empty""#, "empty")],
+    });
+    for default in [Value::Null, json!({ "upstream": null, "http": { "maxBodySize": 10 } })] {
+        let spec = json!({ "config": default, "dynamicConfig": dynamic });
+        cluster.api.apply(&[service("svc", &upstream.url(), spec)]).await;
+
+        let unselected = cluster.call(&get("svc", "/no").token(&token)).await;
+        assert_eq!(unselected.short(), (404, "ROUTE_UNKNOWN"));
+        assert!(
+            cluster.record_of(&unselected).await["error"]["cause"].to_string().contains("no rule of dynamicConfig")
+        );
+        assert_eq!(cluster.call(&get("svc", "/empty").token(&token)).await.short(), (502, "UPSTREAM_MISSING"));
+        assert_eq!(cluster.call(&get("svc", "/yes").token(&token)).await.status, 200);
+        assert_eq!(upstream.only().target, "/only/yes");
+    }
 }
 
 /// A configuration that an expression makes is held to the rules for written ones, and never replaced by another when it fails.

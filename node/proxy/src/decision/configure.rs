@@ -1,6 +1,6 @@
 //! Chooses the configuration: the first rule of dynamicConfig that holds, else the default one.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{cell::RefCell, ptr, sync::Arc};
 
 use octelium_actors::router::{Choice, EffectiveConfig, Route, compile};
 use octelium_api::Object;
@@ -37,8 +37,27 @@ pub(crate) fn settled<'r>(exchange: &Exchange, route: &'r Route) -> Option<&'r A
 
 /// The refusal of a request without a configuration.
 #[cold]
-pub(crate) fn missing() -> Rejection {
-    Rejection::new(Code::UpstreamMissing, "no configuration applies")
+pub(crate) fn missing(route: &Route) -> Rejection {
+    unselected(route, None).unwrap_or_else(|| Rejection::new(Code::UpstreamMissing, "no configuration applies"))
+}
+
+/// The refusal of a request that has no upstream only because no rule selects it. `config` is the one that it got.
+///
+/// Clients of models and MCP take a 404 for an unknown model or an ended session, so they never get it.
+#[cold]
+pub(crate) fn unselected(route: &Route, config: Option<&EffectiveConfig>) -> Option<Rejection> {
+    let is_default =
+        |config: Option<&EffectiveConfig>| config.map(ptr::from_ref) == route.config.as_ref().map(Arc::as_ptr);
+    let has_upstream = config.is_some_and(|config| config.upstream.is_some() || config.awaits_container);
+    if has_upstream || !is_default(config) || route.rules.is_empty() || route.llm.is_some() || route.mcp.is_some() {
+        return None;
+    }
+
+    // If a rule leads to the default, that was meant to serve.
+    let is_meant =
+        route.rules.iter().any(|rule| matches!(&rule.choice, Choice::Named(named) if is_default(named.as_deref())));
+    let cause = "no rule of dynamicConfig selects it, and the Service has no default upstream";
+    (!is_meant).then(|| Rejection::new(Code::RouteUnknown, cause))
 }
 
 /// The configuration that applies; `None`: there is no default one.

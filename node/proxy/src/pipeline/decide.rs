@@ -87,7 +87,7 @@ pub(super) fn enforce(
     compress::request(exchange);
     let selected = selected?;
     if exchange.outcome.config.is_none() {
-        return Err(configure::missing());
+        return Err(configure::missing(route));
     }
     Ok(selected)
 }
@@ -112,7 +112,7 @@ pub(super) fn assume_allowed(
     if !unknown.take_met().is_empty() {
         return Ok(Vec::new());
     }
-    let config = protocol::chosen(&exchange.request).unwrap_or(chosen)?.ok_or_else(configure::missing)?;
+    let config = protocol::chosen(&exchange.request).unwrap_or(chosen)?.ok_or_else(|| configure::missing(route))?;
     let config = exchange.outcome.config.insert(config);
 
     let headers = header_rules::evaluate(config, &context);

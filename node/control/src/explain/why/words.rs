@@ -444,6 +444,11 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
                 .to_owned(),
         ),
 Code::EgressHostUnlisted => (Cause::Request, sentence, format!("Give the host a Service, or add it to `spec.egress`, where it gets this one's credential: {edit}.")),
+        Code::RouteUnknown if !all.reason.is_empty() && all.kubernetes_object.is_empty() => (
+            Cause::Request,
+            sentence,
+            format!("Correct the request, or give the Service a rule for it or a default upstream: {edit}."),
+        ),
         Code::UpstreamMissing => (Cause::Gateway, sentence, format!("Give it one: {edit}.")),
         Code::UpstreamUnreachable | Code::UpstreamClosed | Code::UpstreamTimeout => (
             Cause::Upstream,

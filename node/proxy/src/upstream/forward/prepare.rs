@@ -55,6 +55,7 @@ impl Forwarder {
     ) -> Result<Prepared<'a>, Rejection> {
         let upstream = config.upstream.as_ref().ok_or_else(|| match config.awaits_container {
             true => Rejection::new(Code::UpstreamNotReady, format!("config `{}` has no ready replica", config.name)),
+            false if let Some(rejection) = crate::decision::configure::unselected(route, Some(config)) => rejection,
             false => Rejection::new(Code::UpstreamMissing, format!("config `{}` has no upstream", config.name)),
         })?;
         if exchange.request.has_readings
