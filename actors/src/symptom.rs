@@ -117,6 +117,8 @@ pub struct Probe {
     pub has_origin: bool,
     /// Whether it goes without the credential and the header rules.
     pub is_bare: bool,
+    /// Makes it a WebSocket handshake, which offers this subprotocol unless that is empty.
+    pub websocket: Option<&'static str>,
 }
 
 /// What became of a [`Probe`].

@@ -143,6 +143,7 @@ fn probes_of(spec: &Spec, route: &Route, path: &str, is_lent: bool) -> Vec<Probe
             target: target.to_owned(),
             has_origin: false,
             is_bare: is_lent || config.has_personal_credential(),
+            websocket: None,
         }));
     }
     all

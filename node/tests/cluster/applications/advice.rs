@@ -324,6 +324,29 @@ async fn calls_and_slow_responses_work_after_the_printed_command() {
 }
 
 #[tokio::test]
+async fn a_port_that_serves_only_websocket_passes_its_check() {
+    const ACCEPTED: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: WebSocket\r\nConnection: Upgrade\r\n\r\n";
+    // Like Mosquitto, it closes the connection without a word for all but a handshake that suits it.
+    let upstream = Upstream::start(|seen| {
+        let is_handshake = seen.header("upgrade") == Some("websocket")
+            && seen.header("sec-websocket-version") == Some("13")
+            && seen.header("sec-websocket-key").is_some_and(|key| key.len() == 24);
+        match (seen.target.as_str(), seen.header("sec-websocket-protocol")) {
+            ("/", None) | ("/mqtt", Some("mqtt")) if is_handshake => Reply::Last(ACCEPTED.to_vec()),
+            _ => Reply::Last(Vec::new()),
+        }
+    })
+    .await;
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[resource("Service", "broker", json!({ "upstream": upstream.url() }))]).await;
+
+    for path in ["/", "/mqtt"] {
+        let found = check(&cluster.api, "broker", path).await.unwrap();
+        assert!(found[0].state() == State::Passed && found[0].problem.contains("WebSocket"), "{found:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_check_stays_within_what_its_caller_and_its_service_may() {
     let teams = Teams::start().await;
     let elsewhere = teams.search.url();

@@ -21,6 +21,9 @@ const SEARCH_WITHIN: Duration = Duration::from_secs(15);
 /// A plain server may take a handshake for the beginning of a request, and wait for the rest.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(8);
 const PROBLEM_BYTES_MAX: usize = 700;
+/// What WebSocket handshakes offer, in turn. libwebsockets refuses a subprotocol that it doesn't know, and brokers of MQTT may
+/// insist on theirs.
+const SUBPROTOCOLS: [&str; 2] = ["", "mqtt"];
 
 pub(super) async fn run(check: &Check<'_>, probe: Probe) -> UpstreamCheck {
     let config = &probe.config;
@@ -122,6 +125,13 @@ impl Search<'_> {
         if let Some(found) = self.other_headers().await {
             return Some(found);
         }
+        if self.serves_only_websocket().await {
+            return Some(Finding::new(
+                State::Passed,
+                "It refuses a plain GET, but accepts a WebSocket handshake.",
+                None,
+            ));
+        }
 
         // Go and nginx answer a plain request at a port for TLS with 400.
         let first = &self.first;
@@ -160,6 +170,23 @@ impl Search<'_> {
             }
         }
         self.with_origin().await
+    }
+
+    /// Mosquitto closes the connection for any other request, and other such servers answer 400, 403 or 426.
+    async fn serves_only_websocket(&self) -> bool {
+        let is_refused = is_garbled(&self.first) || matches!(self.first.status, 400 | 403 | 426);
+        // A handshake would use HTTP/1.1, and hide a wrong scheme.
+        if !is_refused || self.upstream.is_http2 || self.check.route.a2a.is_some() {
+            return false;
+        }
+
+        for subprotocol in SUBPROTOCOLS {
+            let probe = Probe { websocket: Some(subprotocol), ..self.probe.clone() };
+            if self.check.send(self.check.route, probe).await.status == 101 {
+                return true;
+            }
+        }
+        false
     }
 
     async fn other_scheme(&self) -> Option<Finding> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Method, header};
 use octelium_actors::symptom::{Kind, Probe, Probed};
 use octelium_api::{long_form::egress, origin::Origin};
@@ -65,6 +66,9 @@ pub(crate) async fn run(cx: RouteContext<'_>, mut exchange: Exchange, probe: &Pr
     if config.delivery.is_some() {
         url_map::request::translate(&exchange, route, config, upstream, &mut request.headers);
     }
+    if let Some(subprotocol) = probe.websocket {
+        make_handshake(cx, &mut request, subprotocol);
+    }
     if let Some(credential) = &credential {
         credential.sign(&request.method, &request.target, &mut request.headers);
     }
@@ -119,6 +123,17 @@ fn as_caller(cx: RouteContext<'_>, exchange: &mut Exchange, probe: &Probe) -> Re
     match request.has_readings && probe.config.path.as_deref().is_some_and(leaves_mount) {
         true => Err(Rejection::new(Code::PathInvalid, "some upstreams read it as a path outside its prefix")),
         false => Ok(()),
+    }
+}
+
+/// Makes it the opening handshake of a WebSocket (RFC 6455 §4.1). The connection closes with the response.
+fn make_handshake(cx: RouteContext<'_>, request: &mut Request, subprotocol: &str) {
+    let nonce = [cx.proxy.random.next().to_le_bytes(), cx.proxy.random.next().to_le_bytes()].concat();
+    request.wants_upgrade = true;
+    request.headers.append_own(&header::SEC_WEBSOCKET_KEY, BASE64_STANDARD.encode(nonce));
+    request.headers.append_own(&header::SEC_WEBSOCKET_VERSION, "13");
+    if !subprotocol.is_empty() {
+        request.headers.append_own(&header::SEC_WEBSOCKET_PROTOCOL, subprotocol);
     }
 }
 
