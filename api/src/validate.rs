@@ -55,7 +55,7 @@ mod values;
 
 pub use compression::is_media_range;
 pub(crate) use headers::IDENTITY_GROUPS_MAX;
-pub use headers::{host, is_passed_header, is_reserved_in_routes};
+pub use headers::{host, is_key_header, is_passed_header, is_reserved_in_routes};
 pub use identity::is_email;
 pub use references::{OnDelete, Reference, TextClass, names, references, text_class};
 pub use secret::{READABLE, holds_pem};

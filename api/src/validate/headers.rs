@@ -211,6 +211,13 @@ pub(super) fn key_name(path: &str, name: &str, report: &mut Report) {
     }
 }
 
+/// Whether `authentication.keyHeader` can have this name.
+pub fn is_key_header(name: &str) -> bool {
+    let mut report = Report::default();
+    key_name("", name, &mut report);
+    report.list.is_empty()
+}
+
 /// The name of a request header whose value is recorded, and which is then removed.
 pub(super) fn recorded_name(path: &str, name: &str, report: &mut Report) {
     check_name(path, name, Operation::RemoveFromRequest, report);

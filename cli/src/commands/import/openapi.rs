@@ -12,7 +12,10 @@ use octelium_api::{
     Object, manifest,
     name::Derived,
     text,
-    validate::url::{self, Url},
+    validate::{
+        is_key_header,
+        url::{self, Url},
+    },
 };
 use octelium_openapi::Document;
 use serde_json::{Value, json};
@@ -112,6 +115,13 @@ pub fn import(file: &Path, service: &str, upstream: Upstream<'_>) -> Result<(Str
     if let Some(header) = key_header(&document) {
         spec["authentication"]["keyHeader"] = json!(header);
     }
+    warnings.extend(document.key_headers().filter(|name| !is_key_header(name) && !is_own_header(name)).map(|name| {
+        format!(
+            "the document has a key in the header `{}`, which can't carry one; callers can send theirs as \
+             `Authorization: Bearer KEY`, or in a header that you name in `authentication.keyHeader`",
+            name.escape_default()
+        )
+    }));
     let parameters = key_parameters(&document);
     if !parameters.is_empty() {
         spec["authentication"]["keyParameters"] = json!(parameters);
@@ -149,11 +159,15 @@ fn key_header(document: &Document) -> Option<&str> {
     let has = |name: &str, words: &[&str]| words.iter().any(|word| name.to_ascii_lowercase().contains(word));
     let is_alone = document.key_headers().count() == 1;
     let candidates = document.key_headers().filter(|name| {
-        let is_taken = ["authorization", "cookie"].contains(&&*name.to_ascii_lowercase());
         let is_companion = has(name, &["sudo", "impersonat", "-otp", "totp", "csrf", "xsrf"]);
-        !is_taken && !is_companion && (is_alone || has(name, &["key", "token", "secret", "auth"]))
+        is_key_header(name) && !is_companion && (is_alone || has(name, &["key", "token", "secret", "auth"]))
     });
     candidates.min_by_key(|name| !has(name, &["key", "token"]))
+}
+
+/// Whether the gateway reads credentials from this header anyway.
+fn is_own_header(name: &str) -> bool {
+    ["authorization", "cookie"].contains(&&*name.to_ascii_lowercase())
 }
 
 /// As many as `keyParameters` takes. Gitea also lists `sudo`, which names a user.

@@ -209,6 +209,21 @@ components:
 }
 
 #[test]
+fn a_key_in_a_header_that_cannot_exist_is_left_out_with_a_warning() {
+    let with = |schemes: &str| {
+        import(&[("a.yaml", format!("{ORDERS}components: {{securitySchemes: {{{schemes}}}}}"))], &[]).unwrap()
+    };
+    let invalid = "Shop API Key: {type: apiKey, in: header, name: Shop API Key}";
+
+    let alone = with(invalid);
+    assert!(alone.service["spec"]["authentication"].is_null(), "{}", alone.out);
+    assert!(alone.err.contains("the header `Shop API Key`, which can't carry one"), "{}", alone.err);
+
+    let beside = with(&format!("{invalid}, Other Key: {{type: apiKey, in: header, name: X-Secret}}"));
+    assert_eq!(beside.service["spec"]["authentication"]["keyHeader"], "X-Secret");
+}
+
+#[test]
 fn local_files_are_bundled_with_their_circles() {
     let root = format!(
         "{ORDERS}  /pets: {{$ref: 'paths/all%20pets.yaml'}}
