@@ -126,6 +126,7 @@ octeliumctl describe provider openai
 octeliumctl check models ai --model demo
 octeliumctl get usage --since 7d --by user,model
 octeliumctl get usage --by month,team -o csv
+octeliumctl get usage --by user,operation --service orders
 octeliumctl describe usage --since today --by model
 octeliumctl get prices gpt-5-mini
 octeliumctl describe prices demo --service ai

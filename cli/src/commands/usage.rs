@@ -1,4 +1,4 @@
-//! `get usage`: what requests to language models have used and cost.
+//! `get usage`: what calls to models and metered requests have used and cost.
 
 use clap::Subcommand;
 use clap_complete::ArgValueCandidates;
@@ -39,7 +39,7 @@ enum Command {
 pub struct Get {
     /// Print one row for each combination of these
     #[arg(long, value_delimiter = ',', default_value = "user,model", value_name = "COLUMNS",
-        value_parser = ["user", "payer", "group", "key", "end-user", "model", "provider", "day", "month", "service", "team"])]
+        value_parser = ["user", "payer", "group", "key", "end-user", "model", "provider", "day", "month", "service", "team", "operation"])]
     by: Vec<String>,
     /// From the whole day, in UTC, of this time, such as 7d, yesterday or 2026-12-01
     #[arg(long, value_name = "TIME", value_parser = period::first_day)]
@@ -68,6 +68,9 @@ pub struct Get {
     /// Only requests for this model
     #[arg(long, value_name = "NAME")]
     model: Option<String>,
+    /// Only metered requests for this operation, route or tool
+    #[arg(long, value_name = "NAME")]
+    operation: Option<String>,
     /// Only requests that this Group pays for, `user:NAME` for a User without Groups, or `team:NAME` for a team
     #[arg(long, value_name = "NAME")]
     payer: Option<String>,
@@ -151,6 +154,7 @@ async fn fetch(cluster: &mut Cluster, get: &Get) -> anyhow::Result<SummarizeUsag
         team: text(&get.team),
         key: text(&get.key),
         model: text(&get.model),
+        operation: text(&get.operation),
         payer: text(&get.payer),
         provider: text(&get.provider),
         end_user: text(&get.end_user),

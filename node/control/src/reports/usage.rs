@@ -1,4 +1,4 @@
-//! Reports what requests to models have used, after all nodes have put their latest sums into the log.
+//! Reports what calls to models and metered requests have used, after all nodes have put their latest sums into the log.
 
 mod excerpt;
 mod query;
@@ -10,7 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
-use octelium_actors::Views;
+use octelium_actors::{Views, router::Routes};
 use octelium_api::control::{SummarizeUsageRequest, SummarizeUsageResponse};
 use octelium_consensus::{question::Question, spawn::spawn_blocking, state::usage::OTHER};
 use tokio::{runtime::Handle, time::timeout};
@@ -106,6 +106,7 @@ async fn summarize(
         let first = query::date(state.usage().detailed_since());
         warnings.push(format!("to make room, usage before {first} has `{OTHER}` in place of some names"));
     }
+    warnings.extend(unmetered(&query, &routes));
     let summing = spawn_blocking(move || {
         let _permit = permit;
         let endings = query.endings();
@@ -113,4 +114,17 @@ async fn summarize(
         summary::respond(&query, scan, &routes, warnings)
     });
     summing.await.map_err(|_| stops())?
+}
+
+/// A warning if the report is for one Service, and lacks some of its requests.
+fn unmetered(query: &Query, routes: &Routes) -> Option<String> {
+    let name = query.service().filter(|name| query.scope.has(name))?;
+    let route = routes.service(name).or_else(|| routes.all().find(|route| route.reference.name == name))?;
+    let short = name.strip_suffix(".default").unwrap_or(name);
+    (!routes.meters(route)).then(|| {
+        format!(
+            "Service `{short}` isn't metered, so this may lack requests to it; `octeliumctl set service {short} --metered` counts \
+             all from now on"
+        )
+    })
 }

@@ -182,13 +182,15 @@ impl History {
         let [total, previous] = [&rows, &rows_of(now.before(1))].map(octelium_api::usage::sum);
         let history = Breakdown { rows: &found.rows, column: Some(MODEL), steps, measure: Measure::of(&all) };
         let beside = format!("in {}", now.before(1).short_name());
+        let of_models =
+            Vec::from_iter(rows.into_iter().filter(|row| row.names.get(1).is_some_and(|it| !it.is_empty())));
         Some(Self {
             is_empty: all.requests == 0,
             report: url("/console/spending", &[(column, name), ("by", if column == "team" { "key" } else { "model" })]),
             figures: charts::figures(console, &total, (previous.micro_dollars, &beside)),
             title: history.title(),
             plot: history.plot(),
-            models: (!rows.is_empty()).then(|| Breakdown { rows: &rows, ..history }.ranking()),
+            models: (!of_models.is_empty()).then(|| Breakdown { rows: &of_models, ..history }.ranking()),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What models have cost in a calendar month, as a table, a chart and a CSV file.
+//! What models and metered requests have cost in a calendar month, as a table, a chart and a CSV file.
 
 pub mod charts;
 pub mod columns;
@@ -147,7 +147,7 @@ fn quick_column(wanted: Column, request: &SummarizeUsageRequest) -> Option<Colum
         _ if !(request.user.is_empty() && request.key.is_empty()) => Some(wanted),
         // These filters read a row for each User and day, and any column would read them all twice.
         _ if !(request.payer.is_empty() && request.team.is_empty()) => None,
-        "model" | "provider" | "service" => Some(wanted),
+        "model" | "provider" | "service" | "operation" => Some(wanted),
         _ => Some(MODEL),
     }
 }

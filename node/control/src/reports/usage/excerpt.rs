@@ -8,6 +8,11 @@ use crate::change::rejection::Rejection;
 
 const NAMES_MAX: usize = 1_000;
 
+/// Puts the costliest first. What has no price ranks by its tokens, and then by its requests.
+pub(super) fn rank(row: &Usage) -> Reverse<[u64; 3]> {
+    Reverse([row.micro_dollars, row.input_tokens.saturating_add(row.output_tokens), row.requests])
+}
+
 pub(super) struct Excerpt {
     /// 0: all.
     limit: usize,
@@ -49,8 +54,6 @@ impl Excerpt {
             rows.sort_unstable_by(|one, other| one.names.cmp(&other.names));
             return 0;
         }
-        // Models without a price rank by their tokens.
-        let rank = |row: &Usage| Reverse((row.micro_dollars, row.input_tokens.saturating_add(row.output_tokens)));
         rows.sort_unstable_by(|one, other| (rank(one), &one.names).cmp(&(rank(other), &other.names)));
         let count = rows.len();
         rows.drain(..self.offset.min(count));

@@ -27,9 +27,10 @@ pub(super) enum Column {
     Provider,
     EndUser,
     Team,
+    Operation,
 }
 
-const COLUMNS: [(&str, Column); 11] = [
+const COLUMNS: [(&str, Column); 12] = [
     ("day", Column::Day),
     ("month", Column::Month),
     ("service", Column::Service),
@@ -41,6 +42,7 @@ const COLUMNS: [(&str, Column); 11] = [
     ("provider", Column::Provider),
     ("end-user", Column::EndUser),
     ("team", Column::Team),
+    ("operation", Column::Operation),
 ];
 
 impl Column {
@@ -58,6 +60,8 @@ impl Column {
             Self::User => &labels.user,
             Self::Group => group,
             Self::Key => &labels.key,
+            Self::Operation => labels.operation().unwrap_or_default(),
+            Self::Model | Self::Provider if labels.operation().is_some() => "",
             Self::Model => &labels.model,
             Self::Provider => &labels.provider,
             Self::EndUser => &labels.end_user,
@@ -126,6 +130,7 @@ impl Query {
             (Column::Model, &request.model),
             (Column::Provider, &request.provider),
             (Column::EndUser, &request.end_user),
+            (Column::Operation, &request.operation),
         ];
         let filters = filters.into_iter().filter(|(_, name)| !name.is_empty());
         let filters = filters.map(|(column, name)| (column, name.clone())).collect();
@@ -142,6 +147,11 @@ impl Query {
         })
     }
 
+    /// The full name of the only Service that is asked for.
+    pub fn service(&self) -> Option<&str> {
+        self.filters.iter().find(|(column, _)| *column == Column::Service).map(|(_, name)| name.as_str())
+    }
+
     /// What has to be read of these days.
     pub fn selection(&self, days: RangeInclusive<u32>) -> Selection {
         let needs = |columns: &[Column]| {
@@ -152,7 +162,7 @@ impl Query {
             needs_days: needs(&[Column::Day]),
             needs_users: self.scope != Scope::All
                 || needs(&[Column::User, Column::Group, Column::Payer, Column::Key, Column::Team]),
-            needs_models: needs(&[Column::Model, Column::Provider]),
+            needs_models: needs(&[Column::Model, Column::Provider, Column::Operation]),
             needs_end_users: needs(&[Column::EndUser]),
         }
     }
@@ -176,6 +186,10 @@ impl Query {
     pub fn within_scope<'a>(&self, labels: &'a Labels) -> Option<Cow<'a, Labels>> {
         Some(match Sight::of(labels, &self.scope, &self.state)? {
             Sight::Whole => Cow::Borrowed(labels),
+            // This provider only tells an operation from a model.
+            Sight::AsPayer if labels.operation().is_some() => {
+                Cow::Owned(Labels { groups: Vec::new(), ..labels.clone() })
+            }
             Sight::AsPayer => Cow::Owned(Labels { provider: String::new(), groups: Vec::new(), ..labels.clone() }),
         })
     }

@@ -1,7 +1,6 @@
 //! Adds stored usage up to the rows of a report.
 
 use std::{
-    cmp::Reverse,
     collections::BTreeSet,
     hash::{BuildHasher, RandomState},
     io,
@@ -16,7 +15,10 @@ use octelium_llm::price::Options;
 use prost::Message;
 use tonic::Code;
 
-use super::query::{Column, Query, date, month, within_month};
+use super::{
+    excerpt::rank,
+    query::{Column, Query, date, month, within_month},
+};
 use crate::{
     change::{
         memory::{Requester, Reserved},
@@ -189,17 +191,17 @@ impl Source<'_> {
         if summary.rows.len() > ROWS_MAX { Err(too_many_rows()) } else { reserved }
     }
 
-    /// Gives up all names but those that cost the most over all days. Models without a price rank by their tokens.
+    /// Gives up all names but those that cost the most over all days.
     /// It reads twice, so that it never holds a row for each name and day.
     fn costliest(&self) -> Result<Summary, Rejection> {
         let Query { by, days, top, .. } = self.query;
-        let (places, columns): (Vec<_>, Vec<_>) =
+        let (places, columns): (Vec<usize>, Vec<Column>) =
             by.iter().copied().enumerate().filter(|(_, column)| !column.is_time()).unzip();
         let [mut totals, mut summary] = <[Summary; 2]>::default();
         self.add(&mut totals, days.clone(), &columns, |_| {})?;
-        let rank =
-            |row: Usage| (Reverse((row.micro_dollars, row.input_tokens.saturating_add(row.output_tokens))), row.names);
-        let mut ranked: Vec<_> = totals.rows.into_iter().map(rank).collect();
+        // Requests that called no model take no place among the models.
+        totals.rows.retain(|row| columns != [Column::Model] || !row.names[0].is_empty());
+        let mut ranked: Vec<_> = totals.rows.into_iter().map(|row| (rank(&row), row.names)).collect();
         ranked.sort_unstable();
         let kept: BTreeSet<_> = ranked.into_iter().take(*top).map(|(_, names)| names).collect();
         let mut key = vec![String::new(); places.len()];

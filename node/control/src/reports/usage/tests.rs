@@ -2,7 +2,7 @@
 
 use octelium_actors::router::Routes;
 use octelium_api::control::SummarizeUsageRequest as Request;
-use octelium_consensus::state::usage::{Labels, Span, Sums};
+use octelium_consensus::state::usage::{API, Labels, Span, Sums};
 
 use super::*;
 
@@ -57,6 +57,22 @@ fn rows_without_a_stored_payer_add_up_too() {
 fn all_but_the_costliest_are_added_up_for_each_day() {
     let found = run(&three(), "day,user", Request { top: 1, ..Request::default() }).unwrap();
     assert_eq!(text(&found), "2026-12-01/(other)=1 2026-12-02/=100 2026-12-02/(other)=10 =111");
+}
+
+#[test]
+fn an_operation_is_never_shown_as_a_model() {
+    let mut rows = three();
+    for ((labels, ..), [provider, model]) in rows.iter_mut().zip([["openai", "gpt"], [API, "gpt"], [API, "search"]]) {
+        labels.provider = provider.to_owned();
+        labels.model = model.to_owned();
+    }
+    let of = |by, request| text(&run(&rows, by, request).unwrap());
+
+    assert_eq!(of("provider,model,operation", Request::default()), "//gpt=10 //search=100 openai/gpt/=1 =111");
+    assert_eq!(of("user", Request { model: "gpt".into(), ..Request::default() }), "ann=1 =1");
+    assert_eq!(of("user", Request { operation: "gpt".into(), ..Request::default() }), "bob=10 =10");
+    assert_eq!(of("user", Request { provider: API.into(), ..Request::default() }), "=0");
+    assert_eq!(of("model", Request { top: 1, ..Request::default() }), "(other)=110 gpt=1 =111");
 }
 
 #[test]

@@ -29,10 +29,13 @@ pub struct Measure {
 }
 
 impl Measure {
-    /// Dollars, unless no model has a price.
+    /// Dollars, unless nothing has a price.
     pub fn of(total: &Usage) -> Self {
         let tokens = |of: &Usage| of.input_tokens.saturating_add(of.output_tokens);
         match total.micro_dollars {
+            0 if tokens(total) == 0 => {
+                Self { name: "Requests", pick: |of| of.requests, unit: Unit::Plain(chart::count) }
+            }
             0 => Self { name: "Tokens", pick: tokens, unit: Unit::Plain(chart::count) },
             _ => Self { name: "Spending", pick: |of| of.micro_dollars, unit: Unit::Dollars },
         }

@@ -40,7 +40,7 @@ pub const PROVIDER: Column = column("provider", ["Provider", "By provider", "Not
 pub const SERVICE: Column = column("service", ["Service", "By Service", "No Service"], Target::Report("model"));
 
 /// A request has one name in each, so their rows add up. Groups overlap, and payers stand for them.
-pub const ALL: [Column; 8] = [
+pub const ALL: [Column; 9] = [
     column("payer", ["Payer", "By payer", "No payer"], Target::Report("user")),
     column("user", ["Person or program", "By person", "Anonymous"], Target::Page("/console/person")),
     column("key", ["Key", "By key", "No key"], Target::Page("/console/key")),
@@ -49,6 +49,7 @@ pub const ALL: [Column; 8] = [
     MODEL,
     column("team", ["Team", "By team", "No team"], Target::Page("/console/team")),
     SERVICE,
+    column("operation", ["Operation", "By operation", "No operation"], Target::Report("user")),
 ];
 
 impl Column {
@@ -75,6 +76,18 @@ impl Column {
 
 /// A request for the usage that has these names in these columns.
 pub fn narrowed(name_in: impl Fn(&str) -> String) -> SummarizeUsageRequest {
-    let [payer, user, key, end_user, provider, model, team, service] = ALL.map(|column| name_in(column.value));
-    SummarizeUsageRequest { payer, user, key, end_user, provider, model, team, service, ..Default::default() }
+    let [payer, user, key, end_user, provider, model, team, service, operation] =
+        ALL.map(|column| name_in(column.value));
+    SummarizeUsageRequest {
+        payer,
+        user,
+        key,
+        end_user,
+        provider,
+        model,
+        team,
+        service,
+        operation,
+        ..Default::default()
+    }
 }
