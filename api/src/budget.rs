@@ -5,9 +5,12 @@ mod holders;
 use chrono::NaiveDate;
 
 pub use self::holders::{Holders, LEDGER_UID, ledger_uid, readable_key};
-use crate::core::budget::{
-    Spec,
-    spec::{Unit, r#for::Type},
+use crate::core::{
+    budget::{
+        Spec,
+        spec::{Unit, r#for::Type},
+    },
+    service,
 };
 
 /// A plugin's `sharedAs` has no slash, so it can't begin like this.
@@ -31,6 +34,18 @@ pub fn counts_requests(spec: &Spec) -> bool {
 /// The team whose spending the Budget with this name limits. A team's own Budget may be for a member, whose name doesn't tell.
 pub fn limited_team<'a>(name: &'a str, spec: &'a Spec) -> Option<&'a str> {
     crate::name::suffix(name).or(Subject::of(spec).team())
+}
+
+/// Whether it counts nothing but calls to models. Only those have end users.
+pub fn is_only_for_models(spec: &Spec) -> bool {
+    let has_only_end_users = spec.total.is_empty() && spec.per_user.is_empty();
+    !spec.models.is_empty() || has_only_end_users || (counts_requests(spec) && !spec.per_end_user.is_empty())
+}
+
+/// Whether a Service or one of its routes has a `price` above 0.
+pub fn has_price(spec: &service::Spec) -> bool {
+    let mut prices = spec.routes.iter().map(|route| &route.price).chain([&spec.price]);
+    prices.any(|price| price.parse::<f64>().is_ok_and(|dollars| dollars > 0.0))
 }
 
 /// Whose requests a Budget counts.

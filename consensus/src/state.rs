@@ -36,7 +36,7 @@ pub use import::Import;
 pub(crate) use records::{InvalidRecord, Loader};
 pub use resources::Order;
 pub use row::{Row, is_compressed};
-pub use terms::{SERVICE_NAME_SIGNS, Term};
+pub use terms::{SERVICE_NAME_SIGNS, Term, of as terms_of};
 
 use crate::command::Outcome;
 use arena::Arena;

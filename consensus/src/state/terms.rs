@@ -7,7 +7,7 @@ use std::{
 
 use octelium_api::{
     Kind, Object,
-    budget::Subject,
+    budget::{self, Subject},
     core::{
         Budget, Credential, IdentityProvider, Service, Session, User, identity_provider::spec::group_rule,
         user::spec::Type,
@@ -72,8 +72,14 @@ pub enum Term<'a> {
     BudgetOf(Subject<'a>),
     /// Being for any Group, for a Budget.
     GroupBudgets,
+    /// Counting requests, for a Budget.
+    InRequests,
+    /// A Service in `spec.services` of such a Budget.
+    RequestsAt(&'a str),
     /// A Budget's `spec.models`, or a Service's block `llm`, whatever they are.
     Models,
+    /// Having a [price](budget::has_price), for a Service.
+    Prices,
     /// A Service's block `openapi`, whatever it is.
     OpenApi,
     /// One of [`SERVICE_NAME_SIGNS`] anywhere in a Service.
@@ -107,7 +113,7 @@ pub enum Term<'a> {
 
 impl Term<'_> {
     /// Names of providers have no spaces, so different terms have different texts.
-    pub(super) fn text(self) -> String {
+    pub fn text(self) -> String {
         match self {
             Self::Address(address) => format!("address {address}"),
             Self::Identity(provider, identifier) => format!("identity {provider} {}", identifier.to_ascii_lowercase()),
@@ -136,6 +142,9 @@ impl Term<'_> {
             }
             Self::CountedAs(session) => ["counted-as", session].join(" "),
             Self::GroupBudgets => "group-budgets".to_owned(),
+            Self::InRequests => "in-requests".to_owned(),
+            Self::RequestsAt(service) => ["requests-at", &name::canonical_service(service)].join(" "),
+            Self::Prices => "prices".to_owned(),
             Self::Models => "models".to_owned(),
             Self::OpenApi => "openapi".to_owned(),
             Self::ServiceNameSign => "service-name-sign".to_owned(),
@@ -221,7 +230,7 @@ fn in_order(rows: &mut dyn Iterator<Item = Row>) -> Vec<Row> {
 }
 
 /// The texts of a resource's terms.
-pub(super) fn of(object: &Object) -> Vec<String> {
+pub fn of(object: &Object) -> Vec<String> {
     let mut terms = Vec::from_iter(team::namespace_of(object).map(Term::Namespace));
     if terms.is_empty() {
         terms.extend(team::limited_by(object).map(Term::BudgetFor));
@@ -279,6 +288,7 @@ fn add_service(object: &Object, terms: &mut Vec<Term<'_>>) {
     let Object::Service(Service { spec: Some(spec), .. }) = object else { return };
     terms.extend(llm::written_blocks(spec).next().map(|_| Term::Models));
     terms.extend(openapi::block(spec).map(|_| Term::OpenApi));
+    terms.extend(budget::has_price(spec).then_some(Term::Prices));
 
     let encoded = object.encode();
     let has_sign = SERVICE_NAME_SIGNS.iter().any(|sign| memchr::memmem::find(&encoded, sign.as_bytes()).is_some());
@@ -302,6 +312,10 @@ fn add_names<'a>(object: &'a Object, terms: &mut Vec<Term<'a>>) {
             terms.extend((!spec.models.is_empty()).then_some(Term::Models));
             terms.extend(spec.services.iter().map(|service| Term::Names(Kind::Service, service)));
             terms.extend(spec.exceptions.iter().map(|exception| Term::Names(Kind::User, &exception.user)));
+            if budget::counts_requests(spec) {
+                terms.push(Term::InRequests);
+                terms.extend(spec.services.iter().map(|service| Term::RequestsAt(service)));
+            }
         }
         _ => {}
     }

@@ -154,6 +154,7 @@ mod people {
     pub mod scim;
     mod sessions;
 }
+mod plan_changes;
 mod policy_test;
 mod process;
 mod questions;

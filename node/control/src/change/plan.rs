@@ -8,6 +8,7 @@ mod archive;
 mod attribution;
 mod authorize;
 mod budgets;
+pub mod carryover;
 mod closed;
 mod configs;
 mod counts;

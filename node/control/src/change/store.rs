@@ -11,7 +11,10 @@ use futures_util::future::BoxFuture;
 use octelium_actors::{Views, view::Published};
 use octelium_api::{Kind, Object, level::Level, status};
 use octelium_consensus::{
-    Command, Erased, Outcome, Replica, SealingKey, State, Write, spawn::spawn_blocking, state::keyspace,
+    Command, Erased, Outcome, Replica, SealingKey, State, Write,
+    question::Question,
+    spawn::spawn_blocking,
+    state::{Import, keyspace},
 };
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Code;
@@ -20,7 +23,7 @@ use tracing::{Instrument, field::Empty, info_span};
 use crate::change::{
     admission::Runtime,
     clock::{Clock, Now, counted::Counted},
-    plan::{Actor, Id, Plan, Proposal},
+    plan::{Actor, Id, Plan, Proposal, carryover},
     rejection::{Rejection, Violation},
     revision::{describe::describe, rings::Recorder},
     upgrade,
@@ -30,6 +33,8 @@ use crate::change::{
 const ATTEMPTS: usize = 4;
 /// How long an answer waits until the views have followed. The change is done even if they don't.
 const VIEWS_WITHIN: Duration = Duration::from_secs(5);
+/// How long a change of plan waits for the usage that the nodes have just reported.
+const USAGE_WITHIN: Duration = Duration::from_millis(1_500);
 /// A proposal with more writes gives them to its command, so that they are freed before it is applied.
 pub const KEPT_WRITES_MAX: usize = 5_000;
 
@@ -181,10 +186,19 @@ impl Store {
     ) -> Result<Done<()>, E> {
         let mut alone = self.one_by_one.lock().await;
         let mut is_newest = false;
+        let mut has_latest_usage = false;
         for _ in 0..ATTEMPTS {
             let mut plan = self.plan(actor);
             let (now, known) = (plan.now(), plan.state().index());
             let planned = build(&mut plan).and_then(|()| Ok(plan.into_proposal(&self.sealing)?));
+            if !has_latest_usage && planned.as_ref().is_ok_and(|proposal| !proposal.carryovers.is_empty()) {
+                // Other changes don't wait for a silent node, so this one is planned again.
+                drop(alone);
+                self.collect_usage().await;
+                alone = self.one_by_one.lock().await;
+                has_latest_usage = true;
+                continue;
+            }
             let is_change = planned.as_ref().is_ok_and(|proposal| !proposal.writes.is_empty());
             if !is_change && !is_newest {
                 // This node may lag. Before it answers that nothing changes, or that the change is refused, it catches
@@ -235,6 +249,9 @@ impl Store {
         let value = build(&mut plan)?;
         let mut proposal = plan.into_proposal(&self.sealing)?;
         complete(&mut proposal, &value);
+        if !proposal.carryovers.is_empty() {
+            self.collect_usage().await;
+        }
         match self.propose(&mut proposal, now, request_id.to_owned()).await? {
             (Outcome::Applied { index }, revision) => {
                 drop(alone);
@@ -269,6 +286,9 @@ impl Store {
             let built = spawn_blocking(build.clone()).await;
             let (value, mut proposal) =
                 built.map_err(|_| Rejection::new(Code::Unavailable, "the check was interrupted"))??;
+            if !proposal.carryovers.is_empty() {
+                self.collect_usage().await;
+            }
             let committed =
                 match self.propose(&mut proposal, self.now(), String::new()).await.map(|(outcome, _)| outcome) {
                     Ok(Outcome::Applied { index }) => {
@@ -299,6 +319,32 @@ impl Store {
         }
     }
 
+    /// Has all nodes put their latest usage into the log, which takes up to a minute otherwise. It goes on without a silent one.
+    fn collect_usage(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let answers = self.replica.ask_all(&Question::FlushAccounting.with(&[])).await;
+            let is_reported = answers.iter().all(|(_, outcome)| outcome.as_ref().is_ok_and(|answer| answer.is_empty()));
+            let is_applied = matches!(timeout(USAGE_WITHIN, self.replica.confirm()).await, Ok(Ok(_)));
+            if !(is_reported && is_applied) {
+                tracing::warn!("a node's latest usage is missing, so a User's new Budget may count too little");
+            }
+        })
+    }
+
+    /// The write that raises the accounts of a proposal's carryovers, unless their Users have used nothing.
+    async fn carried_over(&self, proposal: &Proposal) -> Result<Option<Write>, Rejection> {
+        if proposal.carryovers.is_empty() {
+            return Ok(None);
+        }
+
+        let state = self.state();
+        let carryovers = proposal.carryovers.clone();
+        let reading = spawn_blocking(move || carryover::spending(&state, &carryovers));
+        let spending = reading.await.map_err(|_| Rejection::new(Code::Unavailable, "the node stops"))?;
+        let import = Import { spending, at: self.replica.about_log_time(), overlaps: true, ..Import::default() };
+        Ok((!import.spending.is_empty()).then_some(Write::Import(import)))
+    }
+
     /// Commits the writes together with their revision, whose id it returns too.
     fn propose<'a>(
         &'a self,
@@ -312,6 +358,7 @@ impl Store {
             }
             proposal.writes.iter().try_for_each(check_listed)?;
             upgrade::require_for(&self.replica, &proposal.writes).await?;
+            let carried_over = self.carried_over(proposal).await?;
             let (kept, id) = describe(proposal)
                 .map(|mut revision| {
                     let team = proposal.ring.as_deref();
@@ -321,10 +368,11 @@ impl Store {
             let is_kept = proposal.writes.len() <= KEPT_WRITES_MAX;
             let mut writes = if is_kept { proposal.writes.clone() } else { std::mem::take(&mut proposal.writes) };
             writes.extend(kept);
+            writes.extend(carried_over);
             if !proposal.spending.is_empty() {
                 let spending = proposal.spending.clone();
                 let at = self.replica.about_log_time();
-                writes.push(Write::Import(octelium_consensus::state::Import { spending, at, ..Default::default() }));
+                writes.push(Write::Import(Import { spending, at, ..Import::default() }));
             }
             if !proposal.carries.is_empty() && upgrade::allow_carrying(&self.replica).await? {
                 writes.push(Write::CarryBudgets { carries: proposal.carries.clone() });

@@ -20,7 +20,7 @@ use octelium_consensus::{
 use octelium_tokens::seal;
 use uuid::Uuid;
 
-use super::{Delete, Id, Plan, Put, Step, Warnings};
+use super::{Delete, Id, Plan, Put, Step, Warnings, carryover::Carryover};
 use crate::change::{
     admission, lockout, operation, rejection::Rejection, revision::rings, rights::accidental, upgrade,
 };
@@ -54,6 +54,8 @@ pub struct Proposal {
     pub carries: Vec<Carry>,
     /// What its Budgets have spent elsewhere. The store adds the log time.
     pub spending: Vec<Spending>,
+    /// The accounts of Users that change their plans. The store finds their amounts in usage.
+    pub carryovers: Arc<[Carryover]>,
     /// What must exist once they are done.
     pub requires: Vec<Requirement>,
     /// Every resource of the plan. They are boxed, since each takes kilobytes, also in an empty slot.
@@ -93,7 +95,8 @@ impl Proposal {
             Write::CarryBudgets { carries } => CARRY_BYTES * carries.len(),
             Write::ResetCounters { counters } | Write::ReleaseBudgets { counters } => 18 * counters.len() + 16,
         };
-        self.writes.iter().map(one).sum::<usize>() + CARRY_BYTES * (self.carries.len() + self.spending.len())
+        let accounts = self.carries.len() + self.spending.len() + self.carryovers.len();
+        self.writes.iter().map(one).sum::<usize>() + CARRY_BYTES * accounts
     }
 }
 
@@ -154,6 +157,7 @@ impl Plan {
         of_names.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(abridged(more)));
         let mut proposal = Proposal { revision: std::mem::take(&mut self.revision), ring, ..Proposal::default() };
         proposal.spending = self.spent_elsewhere();
+        proposal.carryovers = self.carryovers().into();
         let counts = self.counts();
         // Deletions first: a new resource may have the name of a deleted one.
         let (mut puts, mut deleted_namespaces) = (Vec::new(), Vec::new());

@@ -59,7 +59,16 @@ impl Plan {
     /// The current account of a Budget's `total`. `find` looks up its holders.
     fn total_account<'a>(&self, budget: &Object, find: impl Fn(Kind, &str) -> Option<&'a Object>) -> Option<Posting> {
         let amounts = Amounts::compile(budget.name(), spec_of(budget)?, 0).ok()?;
-        let readable = &amounts.total_key;
+        self.account(&amounts, &amounts.total_key, find)
+    }
+
+    /// The same for any readable key.
+    pub(super) fn account<'a>(
+        &self,
+        amounts: &Amounts,
+        readable: &str,
+        find: impl Fn(Kind, &str) -> Option<&'a Object>,
+    ) -> Option<Posting> {
         let holders = amounts.holders(readable, |kind, name| find(kind, name).map(ledger_uid));
         let unix_nanos = self.now.unix_nanos();
         let claim = Claim {
