@@ -1,12 +1,16 @@
-//! Budgets in requests, and what becomes of a customer's count when its plan changes.
+//! Budgets in requests: a customer's count when its plan changes, and the warnings about what no Budget limits.
 
-use octelium_api::core::event::Type;
+use octelium_api::{compose::KEY_USER, core::event::Type};
+use prost_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::{
-    fixtures::events,
+    fixtures::{
+        events,
+        teams::{Teams, team},
+    },
     support::{
-        api::{by_name, deletion},
+        api::{Api, by_name, deletion, soon_over},
         calendar::avoid_midnight,
         cluster::Cluster,
         http::get,
@@ -102,4 +106,62 @@ async fn a_plan_in_dollars_takes_over_the_prices_of_a_user_but_not_of_its_namesa
         assert_eq!(spent(&cluster, "pro").await, expected);
         cluster.api.core().delete_user(deletion("acme")).await.unwrap();
     }
+}
+
+async fn warnings(api: &Api, documents: &[Value]) -> String {
+    Vec::from_iter(api.apply(documents).await.results.into_iter().flat_map(|result| result.warnings)).join("\n")
+}
+
+#[tokio::test]
+async fn apply_names_what_no_budget_limits() {
+    let teams = Teams::start().await;
+    let api = &teams.cluster.api;
+    api.apply(&[group("free"), group("pro"), geo(&teams.search, json!({}))]).await;
+
+    a_budget_in_dollars_needs_a_price(api, &teams.search).await;
+    each_uncovered_caller_is_named_once(api, &teams.search).await;
+
+    // An owner learns nothing about the plans of a Service that she may only call.
+    api.apply(&[team("payments", json!({ "sharedServices": [{ "name": "geo" }] }))]).await;
+    assert!(warnings(api, &[customer("job.payments", &[])]).await.contains("User `job.payments`"));
+    let bot = warnings(&teams.ann, &[customer("bot.payments", &[])]).await;
+    assert!(!bot.contains("geo"), "{bot}");
+}
+
+async fn a_budget_in_dollars_needs_a_price(api: &Api, upstream: &Upstream) {
+    let idle = "Budget `free` limits nothing at Service `geo`";
+    let created = warnings(api, &[plan("free", json!({ "perUser": "5" }))]).await;
+    assert!([idle, "--per-user 1000requests/month", "--price"].iter().all(|it| created.contains(it)), "{created}");
+    assert_eq!(warnings(api, &[plan("free", json!({ "perUser": "6" }))]).await, "");
+
+    let priced = warnings(api, &[geo(upstream, json!({ "price": "0.01" }))]).await;
+    assert!(priced.contains("no plan covers: Group `pro`;") && !priced.contains(idle), "{priced}");
+    assert!(warnings(api, &[geo(upstream, json!({}))]).await.contains(idle));
+}
+
+async fn each_uncovered_caller_is_named_once(api: &Api, upstream: &Upstream) {
+    let named = async |documents: &[Value]| {
+        let all = warnings(api, documents).await;
+        let list = all.split_once("no plan covers: ").and_then(|(_, rest)| rest.split(';').next());
+        list.unwrap_or_default().to_owned()
+    };
+    let requests = json!({ "unit": "REQUESTS", "perUser": "10" });
+
+    assert_eq!(named(&[plan("free", requests.clone())]).await, "Group `pro`");
+    assert_eq!(named(&[customer("one", &["free", "pro"]), customer("two", &["pro"])]).await, "User `two`");
+    assert_eq!(named(&[customer("one", &["pro"])]).await, "User `one`");
+    assert_eq!(named(&[plan("pro", requests)]).await, "");
+
+    let tomorrow = Timestamp { seconds: soon_over().seconds + 86_400, nanos: 0 }.to_string();
+    let key = |name: &str| {
+        let user = with(customer(name, &[]), json!({ "metadata": { "annotations": { (KEY_USER): "true" } } }));
+        let key = json!({ "type": "API_KEY", "user": name, "grants": ["geo"], "expiresAt": tomorrow });
+        [user, resource("Credential", name, key)]
+    };
+    let own = json!({ "for": { "key": "limited" }, "every": "DAY", "unit": "REQUESTS", "total": "5" });
+    let keys = [&key("limited")[..], &key("unlimited"), &[resource("Budget", "limited", own)]].concat();
+    assert_eq!(named(&keys).await, "User `unlimited`");
+
+    let open = json!({ "allow": { "groups": null, "loggedIn": true }, "routes": [{ "path": "/status", "isAnonymous": true }] });
+    assert_eq!(named(&[geo(upstream, open)]).await, "anonymous callers, everybody who is logged in");
 }

@@ -206,6 +206,7 @@ fn the_planner_reads_a_whole_kind_only_where_a_restore_can_afford_it() {
         "node/control/src/change/plan.rs: list
          node/control/src/change/plan/allow.rs: suggestion similar_service
          node/control/src/change/plan/closed.rs: gaps
+         node/control/src/change/plan/coverage/callers.rs: metered_services
          node/control/src/change/plan/guard.rs: check_payer
          node/control/src/change/plan/model_names.rs: model_names
          node/control/src/change/plan/notifiers.rs: warn_of_signing_secrets

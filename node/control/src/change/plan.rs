@@ -12,6 +12,7 @@ pub mod carryover;
 mod closed;
 mod configs;
 mod counts;
+mod coverage;
 mod credentials;
 mod derive;
 mod edition;

@@ -152,6 +152,7 @@ impl Plan {
         self.warn_of_marks(&mut of_names);
         self.warn_of_closed_providers(&mut of_names);
         self.warn_of_model_names(&mut of_names);
+        self.warn_of_coverage(&mut of_names);
         let switch = self.switch();
         let with_roles = self.sources_of_roles();
         of_names.into_iter().for_each(|(id, more)| warnings.entry(id).or_default().extend(abridged(more)));
