@@ -1,6 +1,12 @@
 //! The closed rows of one source: blocks that never change, and that `apply` never reads.
 
-use std::{fs::File, io, ops::RangeInclusive, os::unix::fs::FileExt, sync::Arc};
+use std::{
+    fs::File,
+    io,
+    ops::RangeInclusive,
+    os::unix::fs::FileExt,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use imbl::OrdMap;
@@ -15,6 +21,13 @@ pub struct Handle {
     pub head: Block,
     bytes: usize,
     location: Mutex<Location>,
+    /// Its first and last User by [`rank`], once a reader has asked.
+    users: OnceLock<[String; 2]>,
+}
+
+/// Orders Users as their encoded labels do, and so as blocks were filled.
+fn rank(user: &str) -> (usize, &str) {
+    (user.len(), user)
 }
 
 #[derive(Debug, Clone)]
@@ -31,6 +44,20 @@ impl Handle {
     pub fn read(&self) -> io::Result<Block> {
         let block = Block { data: self.data()?, ..self.head.clone() };
         block.check().map(|()| block)
+    }
+
+    /// Whether it may have rows of this User. Only the first call reads the block.
+    pub(super) fn may_have(&self, user: &str) -> io::Result<bool> {
+        let [first, last] = match self.users.get() {
+            Some(known) => known,
+            None => {
+                let mut users = Vec::new();
+                self.read()?.decode(|labels, _| users.push(labels.user.clone()))?;
+                users.sort_unstable_by(|one, other| rank(one).cmp(&rank(other)));
+                self.users.get_or_init(|| [users.first(), users.last()].map(|user| user.cloned().unwrap_or_default()))
+            }
+        };
+        Ok((rank(first)..=rank(last)).contains(&rank(user)))
     }
 
     /// The block as it is now. If the disk gives none of its data, that is zeros.
@@ -101,7 +128,12 @@ impl Archive {
     /// Adds a block under the number that it has.
     pub fn insert(&mut self, mut head: Block) -> Arc<Handle> {
         let (key, data) = ((head.table, head.day, head.number), std::mem::take(&mut head.data));
-        let handle = Arc::new(Handle { head, bytes: data.len(), location: Mutex::new(Location::Memory(data)) });
+        let handle = Arc::new(Handle {
+            head,
+            bytes: data.len(),
+            location: Mutex::new(Location::Memory(data)),
+            users: OnceLock::new(),
+        });
         self.blocks.insert(key, Arc::clone(&handle));
         handle
     }

@@ -141,6 +141,15 @@ impl OpenRows {
         }
     }
 
+    /// Visits one User's rows of a few days, and the others in their pages.
+    pub fn visit_user(&self, days: RangeInclusive<u32>, user: &str, mut visit: impl FnMut(&Labels, &Sums)) {
+        // The User is the first field of an encoded caller.
+        let prefix = Labels { user: user.to_owned(), ..Labels::default() }.encode_to_vec();
+        for day in days {
+            self.rows.of_callers(day, &prefix).for_each(|page| visit_page(&page, &(day..=day), &mut visit));
+        }
+    }
+
     pub fn blocks(&self) -> impl Iterator<Item = Block> {
         block::encode(self.table, self.of_days(0..=u32::MAX))
     }

@@ -166,6 +166,16 @@ impl<V: Message + Default> Pages<V> {
         pages.map(|(_, page)| page.unpack())
     }
 
+    /// The pages with all entries of one day whose caller begins with `prefix`. They may have others too.
+    pub fn of_callers(&self, day: u32, prefix: &[u8]) -> impl Iterator<Item = Unpacked<'_, V>> {
+        let least: Key = Key { day, caller: prefix.into(), ..Key::default() };
+        let start = self.pages.get_prev(&least).map_or(&least, |(start, _)| &**start).clone();
+        let pages = self.pages.range::<_, Key>(start..).take_while(move |(first, _)| {
+            first.borrowed() <= least.borrowed() || first.day == day && first.caller.starts_with(&least.caller)
+        });
+        pages.map(|(_, page)| page.unpack())
+    }
+
     /// Gives each key the value that `merge` makes of its present one, or removes it. Sorted changes rewrite each page once.
     pub fn edit<C>(&mut self, mut changes: &[(Key, C)], mut merge: impl FnMut(&Key, Option<V>, &C) -> Option<V>) {
         while let Some((least, _)) = changes.first() {

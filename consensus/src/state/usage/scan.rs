@@ -60,6 +60,28 @@ impl Usage {
         &self,
         selection: &Selection,
         endings: &[String],
+        visit: impl FnMut(&Labels, &Sums, Span),
+    ) -> io::Result<()> {
+        self.scan_wanted(selection, Wanted::Endings(endings), visit)
+    }
+
+    /// As [`Self::scan`], but it may leave out the rows of other Users. It reads only the pages and blocks that can have this one's.
+    ///
+    /// # Errors
+    /// As [`Self::scan`].
+    pub fn scan_user(
+        &self,
+        selection: &Selection,
+        user: &str,
+        visit: impl FnMut(&Labels, &Sums, Span),
+    ) -> io::Result<()> {
+        self.scan_wanted(selection, Wanted::User(user), visit)
+    }
+
+    fn scan_wanted(
+        &self,
+        selection: &Selection,
+        wanted: Wanted<'_>,
         mut visit: impl FnMut(&Labels, &Sums, Span),
     ) -> io::Result<()> {
         let Selection { days, needs_end_users, .. } = selection;
@@ -67,11 +89,11 @@ impl Usage {
             return Ok(());
         }
         // The table by model has no Users, so none of its blocks has such a name.
-        let endings: &[String] = if selection.daily_table() == Table::ModelDays { &[] } else { endings };
+        let wanted = if selection.daily_table() == Table::ModelDays { Wanted::Endings(&[]) } else { wanted };
         let legacy = self.legacy.since(*days.start()).take_while(|(labels, _)| labels.day <= *days.end());
         legacy.for_each(|(labels, sums)| visit(labels, sums, Span::Day));
-        let imported = self.complete_imports().map(|archive| Reader { archive, open: &[], selection, endings });
-        for reader in imported.chain([Reader { archive: &self.closed, open: &self.open, selection, endings }]) {
+        let imported = self.complete_imports().map(|archive| Reader { archive, open: &[], selection, wanted });
+        for reader in imported.chain([Reader { archive: &self.closed, open: &self.open, selection, wanted }]) {
             reader.read(Table::Legacy, days.clone(), &mut visit)?;
             reader.read_either(selection.daily_table(), Table::Months, &mut |labels, sums, span| {
                 if !needs_end_users || labels.end_user.is_empty() {
@@ -98,12 +120,20 @@ impl Usage {
 
 type Visitor<'a> = dyn FnMut(&Labels, &Sums, Span) + 'a;
 
+/// The rows that a scan must not leave out.
+#[derive(Clone, Copy)]
+enum Wanted<'a> {
+    /// Those with a name that has one of these endings, or all if there are none.
+    Endings(&'a [String]),
+    User(&'a str),
+}
+
 /// Reads the rows of one source.
 struct Reader<'a> {
     archive: &'a Archive,
     open: &'a [OpenRows],
     selection: &'a Selection,
-    endings: &'a [String],
+    wanted: Wanted<'a>,
 }
 
 impl Reader<'_> {
@@ -130,13 +160,21 @@ impl Reader<'_> {
     fn read(&self, table: Table, days: RangeInclusive<u32>, visit: &mut Visitor<'_>) -> io::Result<()> {
         let span = if table.is_monthly() { Span::Month } else { Span::Day };
         for handle in self.archive.of_days(table, days.clone()) {
+            let endings: &[String] = match self.wanted {
+                Wanted::User(user) if !handle.may_have(user)? => continue,
+                Wanted::User(_) => &[],
+                Wanted::Endings(endings) => endings,
+            };
             let block = handle.read()?;
-            if self.endings.is_empty() || block.has_name(self.endings)? {
+            if endings.is_empty() || block.has_name(endings)? {
                 block.decode(|labels, sums| visit(labels, sums, span))?;
             }
         }
         if let Some(open) = self.open.get(table as usize) {
-            open.visit(days, self.endings, |labels, sums| visit(labels, sums, span));
+            match self.wanted {
+                Wanted::Endings(endings) => open.visit(days, endings, |labels, sums| visit(labels, sums, span)),
+                Wanted::User(user) => open.visit_user(days, user, |labels, sums| visit(labels, sums, span)),
+            }
         }
         Ok(())
     }

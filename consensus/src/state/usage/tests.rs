@@ -87,6 +87,34 @@ fn a_scan_for_one_name_finds_all_its_rows_and_skips_other_blocks() {
 }
 
 #[test]
+fn a_scan_for_one_user_finds_all_their_rows_among_few_others() {
+    let mut usage = Usage::default();
+    for day in JANUARY..JANUARY + 5 {
+        add(&mut usage, (0..200).flat_map(|user| ["fast", "best"].map(|model| row(day, user, model, ""))));
+    }
+    // A late row comes after the blocks of its day.
+    add(&mut usage, [row(JANUARY, 17, "fast", "")]);
+
+    for (user, expected) in [("0", 10), ("17", 11), ("199", 10), ("200", 0)] {
+        for selection in [Selection::ALL, MONTHS, USERS] {
+            let mut found = 0;
+            let count = |labels: &Labels, sums: &Sums, _| found += if labels.user == user { sums.requests } else { 0 };
+            usage.scan_user(&selection, user, count).unwrap();
+            assert_eq!(found, expected, "{user} {selection:?}");
+        }
+    }
+
+    let visits = |day, user| {
+        let mut visits = 0;
+        usage.scan_user(&Selection { days: day..=day, ..USERS }, user, |_, _, _| visits += 1).unwrap();
+        visits
+    };
+    // The last day is open, and the second is one block, whose Users all come before this one.
+    assert!((1..=12).contains(&visits(JANUARY + 4, "17")));
+    assert_eq!(visits(JANUARY + 1, "200"), 0);
+}
+
+#[test]
 fn a_small_installation_keeps_its_days_for_thirteen_months() {
     let mut usage = Usage::default();
     add_daily(&mut usage, JANUARY..=JANUARY + 440);

@@ -110,7 +110,10 @@ async fn summarize(
     let summing = spawn_blocking(move || {
         let _permit = permit;
         let endings = query.endings();
-        let scan: summary::Scan<'_> = &|selection, visit| state.usage().scan_for(selection, &endings, visit);
+        let scan: summary::Scan<'_> = &|selection, visit| match query.only_user() {
+            Some(user) => state.usage().scan_user(selection, user, visit),
+            None => state.usage().scan_for(selection, &endings, visit),
+        };
         summary::respond(&query, scan, &routes, warnings)
     });
     summing.await.map_err(|_| stops())?

@@ -182,6 +182,12 @@ impl Query {
         }
     }
 
+    /// The name of the User who asks for their own usage.
+    pub fn only_user(&self) -> Option<&str> {
+        let (_, name) = self.filters.iter().find(|(column, _)| *column == Column::User)?;
+        self.user_uid.is_some().then_some(name.as_str())
+    }
+
     /// What may be seen of a row. At a Service of others, a team sees neither the provider nor its members' Groups.
     pub fn within_scope<'a>(&self, labels: &'a Labels) -> Option<Cow<'a, Labels>> {
         Some(match Sight::of(labels, &self.scope, &self.state)? {
