@@ -37,6 +37,8 @@ pub struct Api {
     pub is_shadow: bool,
     /// Whether requests without an operation are passed on.
     pub allows_unknown: bool,
+    /// Whether everybody may read its documentation.
+    pub is_public: bool,
     /// For operations without exceptions of their own.
     tolerance: Tolerance,
     /// For the others, by their numbers.
@@ -63,6 +65,7 @@ impl Api {
             document,
             is_shadow: block.is_shadow,
             allows_unknown: block.allow_unknown,
+            is_public: block.is_public,
         }))
     }
 

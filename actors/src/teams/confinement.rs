@@ -154,6 +154,8 @@ impl Check<'_> {
             "isAnonymous" if !spec.allow_anonymous && !self.serves_nothing => {
                 self.not_permitted(path, "anonymous Services", "allowAnonymous")
             }
+            // Only that of `openapi` is a checked field.
+            "isPublic" if !spec.allow_anonymous => self.not_permitted(path, "public documentation", "allowAnonymous"),
             "hostnames" | "hostname" if !self.team.has_hostname(text) => {
                 self.not_permitted(path, &format!("the host name `{text}`"), "hostnames")
             }

@@ -83,7 +83,7 @@ const DESTINATION: [Field; 6] = [
     .writes(server::write_all),
 ];
 
-const OPTIONS: [Field; 6] = [
+const OPTIONS: [Field; 7] = [
     RATE_LIMIT.at("spec.rateLimit"),
     crate::requirement::MARKS,
     POLICIES,
@@ -103,6 +103,11 @@ const OPTIONS: [Field; 6] = [
     .excludes(&["mcp", "mcp-server"])
     .reads(|draft, field| field::read(draft, field).filter(|_| is_http(draft)))
     .writes(write_openapi),
+    Field::flag("public-docs", "Public documentation", "Let anybody read the whole OpenAPI document, without a log-in")
+        .at("spec.config.http.openapi.isPublic")
+        .rare()
+        .reads(|draft, field| field::read(draft, field).filter(|_| is_http(draft)))
+        .writes(write_public_docs),
     DESCRIPTION,
 ];
 
@@ -186,6 +191,13 @@ fn write_mode(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(),
 fn write_openapi(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
     if values.is_empty() && !draft.at(field.path).is_null() {
         draft.put("spec.config.http.openapi", Value::Null);
+    }
+    field::write(draft, field, values)
+}
+
+fn write_public_docs(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    if !values.is_empty() && draft.at("spec.config.http.openapi").is_null() {
+        return Err(field.invalid("this needs an OpenAPI document"));
     }
     field::write(draft, field, values)
 }

@@ -359,6 +359,9 @@ fn check_openapi(path: &str, block: &http::OpenApi, spec: &Spec, report: &mut Re
     if spec.mode() == Mode::Grpc {
         report.add(path, "doesn't fit mode GRPC");
     }
+    if block.is_public && (!crate::long_form::is_public(spec) || crate::route::is_routed(spec)) {
+        report.add(&format!("{path}.isPublic"), "needs a public URL: set `spec.isPublic`, and leave out `spec.route`");
+    }
     report.owned_name(&format!("{path}.fromConfig"), &block.from_config);
     report.count(&format!("{path}.exceptions"), block.exceptions.len(), crate::openapi::EXCEPTIONS_MAX);
     let mut operations = std::collections::HashSet::new();

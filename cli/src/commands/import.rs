@@ -128,7 +128,7 @@ enum Format {
         #[command(flatten)]
         checks: openapi::Checks,
         /// Print only the Config, which updates the document and leaves the Service as it is
-        #[arg(long, conflicts_with_all = ["Callers", "upstream", "strict", "shadow"])]
+        #[arg(long, conflicts_with_all = ["Callers", "upstream", "strict", "shadow", "public_docs"])]
         config_only: bool,
     },
 }

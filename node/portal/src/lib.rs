@@ -27,7 +27,10 @@ use octelium_control::{
     login::{Logins, Reason, Refusal},
     user_tokens::CALLBACK_PREFIX,
 };
-pub use pages::notice::{denied, form_not_sent, refused};
+pub use pages::{
+    apis::is_public as is_public_documentation,
+    notice::{denied, form_not_sent, refused},
+};
 
 use self::{
     pages::{

@@ -22,6 +22,8 @@ pub struct Frame {
     pub error: &'static str,
     /// The path of the tab that is open.
     pub tab: &'static str,
+    /// Whether people can log in with a browser.
+    pub has_login: bool,
     pub has_keys: bool,
     pub has_connections: bool,
     pub has_approvals: bool,
@@ -31,15 +33,17 @@ pub struct Frame {
 
 impl Frame {
     pub fn plain(logins: &Logins, title: &str) -> Self {
+        let routes = logins.routes();
         Self {
             title: title.to_owned(),
-            domain: logins.routes().domain.to_string(),
+            domain: routes.domain.to_string(),
             origin: logins.origin(),
             version: &assets::VERSION,
             csrf: String::new(),
             person: String::new(),
             error: "",
             tab: "",
+            has_login: routes.offers_login,
             has_keys: false,
             has_connections: false,
             has_approvals: false,

@@ -367,7 +367,7 @@ impl BuiltInEndpoints for ControlEndpoints {
             || exchange.request.host == *routes.domain
                 && (routes.offers_login
                     || Endpoint::at(exchange.request.path(), routes).is_some()
-                    || portal::serves_console(exchange.request.path(), routes))
+                    || portal::serves_without_login(exchange.request.path(), routes))
             || front::serves(&self.control, &exchange.request)
     }
 

@@ -28,9 +28,11 @@ use super::{
 };
 use crate::telemetry::own;
 
-/// Whether it is a path of the console, which is there without a log-in too, unless a Service has the domain.
-pub fn serves_console(path: &str, routes: &Routes) -> bool {
-    (entrance::is_path(path) || portal::asset(path).is_some()) && routes.route(&routes.domain).is_none()
+/// Whether it is a path of the console or of public documentation. Both are there even if no log-in is offered, unless a Service
+/// has the domain.
+pub fn serves_without_login(path: &str, routes: &Routes) -> bool {
+    let is_page = entrance::is_path(path) || portal::is_public_documentation(path, routes);
+    (is_page || portal::asset(path).is_some()) && routes.route(&routes.domain).is_none()
 }
 
 pub(crate) async fn answer(

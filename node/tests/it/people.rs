@@ -1,5 +1,6 @@
 //! People log in: providers, passkeys, the portal and the tools that they use.
 
 mod handshake;
+mod public_documentation;
 
 pub use crate::fixtures::people::support;

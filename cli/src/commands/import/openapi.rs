@@ -32,9 +32,9 @@ const LEFT_OUT_SHOWN: usize = 20;
 const MULTI_SEGMENT_MAX: usize = 32;
 
 /// The settings of `http.openapi` that an import takes over from the Service that it replaces.
-const KEPT: [&str; 5] = ["isLenient", "exceptions", "isShadow", "allowUnknown", "multiSegmentParameters"];
+const KEPT: [&str; 6] = ["isLenient", "exceptions", "isShadow", "allowUnknown", "multiSegmentParameters", "isPublic"];
 
-/// How requests are checked.
+/// How requests are checked, and who may read the document.
 #[derive(Debug, clap::Args)]
 pub struct Checks {
     /// Refuse null and empty values that the document doesn't allow. Default: a new Service takes them as absent
@@ -43,6 +43,9 @@ pub struct Checks {
     /// Only record the requests that don't fit, for `propose exceptions`
     #[arg(long)]
     shadow: bool,
+    /// Let anybody read the whole document in the portal, without a log-in
+    #[arg(long)]
+    public_docs: bool,
 }
 
 impl Checks {
@@ -62,6 +65,9 @@ impl Checks {
         }
         if self.shadow {
             new["isShadow"] = json!(true);
+        }
+        if self.public_docs {
+            new["isPublic"] = json!(true);
         }
     }
 }

@@ -16,6 +16,7 @@ const CASES: &[(&str, &str, &str)] = &[
       secret=token rate-limit=1/second policy=p hostname=a.test openapi=doc mark=a,b",
     ),
     ("service", "upstream=http://a secret=token", "secret-header=X-Key secret-user=ann"),
+    ("service", "upstream=http://a openapi=doc", "public-docs=true"),
     ("service", "upstream=http://a a2a=true", "a2a-endpoint=/rpc a2a-card=/card.json"),
     ("service", "mcp-server=aa=http://a", "mcp-server=aa=http://b,bb=http://c"),
     ("service", "egress=pip", "egress=pip,github,npm,cargo,go,a.test writable=true approve-writes=true"),

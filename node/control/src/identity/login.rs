@@ -48,7 +48,7 @@ pub use self::{
     codes::TotpOffer,
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
-    documentation::{Documentation, Place},
+    documentation::{Documentation, Place, has_public_documentation},
     factors::{Factor, Registered},
     issuers::{Asserted, KubernetesApi, TokenRefusal},
     offers::{Model, ModelMode, OwnAuthority, Protocol},

@@ -1,6 +1,6 @@
 //! The documentation of a Service's API: its operations (`index`), each one's page (`operation`) with a `curl` line, and the document.
 //!
-//! All show only what the person could call. Anything else isn't found.
+//! Unless the documentation is public, all show only what the person could call. Anything else isn't found.
 
 pub mod curl;
 mod index;
@@ -9,8 +9,9 @@ mod operation;
 use askama::Template;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
+use octelium_actors::router::Routes;
 use octelium_api::name;
-use octelium_control::login::{Documentation, Place, Reason, Refusal};
+use octelium_control::login::{Documentation, Place, Reason, Refusal, has_public_documentation};
 use octelium_openapi::visible;
 
 use crate::{
@@ -42,6 +43,11 @@ pub fn route(path: &str) -> Option<String> {
     split(PATH, path).map(|(_, rest)| format!("{PATH}SERVICE{rest}"))
 }
 
+/// Whether a path is within documentation that everybody may read.
+pub fn is_public(path: &str, routes: &Routes) -> bool {
+    split(PATH, path).is_some_and(|(service, _)| has_public_documentation(routes, &name::canonical_service(service)))
+}
+
 /// What a page needs beside the document.
 struct Site {
     frame: Frame,
@@ -63,10 +69,23 @@ impl AsRef<[u8]> for Sending {
 
 async fn serve(visit: &mut Visit, work: impl FnOnce(Site, &Documentation<'_>) -> Outcome + Send + 'static) -> Outcome {
     visit.flow = super::service::return_here(visit);
-    let Some(session) = visit.member()? else { return visit.continue_with(&visit.flow) };
+    let session = match is_public(&visit.request.path, &visit.logins.routes()) {
+        // Somebody who is blocked reads it as everybody may.
+        true => visit.member().unwrap_or_default(),
+        false => match visit.member()? {
+            Some(session) => Some(session),
+            None => return visit.continue_with(&visit.flow),
+        },
+    };
+
     let service = split(PATH, &visit.request.path).unwrap_or_default().0.to_owned();
-    let (stored, site) = (name::canonical_service(&service), Site { frame: Frame::tab(visit, "", "/"), service });
-    let (response, place) = visit.logins.documentation(&session, stored, move |api| work(site, api)).await?;
+    let stored = name::canonical_service(&service);
+    // The tabs would tell a stranger what else the cluster has.
+    let frame = if session.is_some() { Frame::tab(visit, "", "/") } else { Frame::plain(&visit.logins, "") };
+    let site = Site { frame, service };
+    let reading =
+        visit.logins.documentation(session.as_ref(), &visit.request.client, stored, move |api| work(site, api));
+    let (response, place) = reading.await?;
     Ok(response.map(|bytes| Bytes::from_owner(Sending { bytes, _place: place })))
 }
 
@@ -93,15 +112,19 @@ fn document(service: &str, api: &Documentation<'_>) -> Outcome {
     if !allowed.contains(&true) {
         return Err(nothing_allowed());
     }
-    let mut published = api.document.published(&api.url, &|index| allowed[index]);
-    if api.is_anonymous {
-        published["security"] = serde_json::json!([]);
-    }
-    let text = published.to_string();
-    if text.len() > DOCUMENT_BYTES_MAX {
-        return Err(Reason::NotOffered.because(format!("the document would have {} bytes", text.len())));
-    }
-    let mut response = page::protected(StatusCode::OK, text);
+    let text = api.download(|| {
+        let mut published = api.document.published(&api.url, &|index| allowed[index]);
+        if api.is_anonymous {
+            published["security"] = serde_json::json!([]);
+        }
+        // The cache weighs it by its length, so it keeps no spare capacity.
+        let text = published.to_string().into_bytes().into_boxed_slice();
+        (text.len() <= DOCUMENT_BYTES_MAX).then(|| Bytes::from(text))
+    });
+    let too_large = || Reason::NotOffered.because(format!("the document would exceed {DOCUMENT_BYTES_MAX} bytes"));
+    let text = text.ok_or_else(too_large)?;
+
+    let mut response = page::protected(StatusCode::OK, String::new()).map(|_| text);
     let disposition = HeaderValue::try_from(format!("attachment; filename=\"{service}.openapi.json\""));
     response.headers_mut().extend([
         (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),

@@ -52,6 +52,18 @@ async fn only_a_team_serves_its_api_as_tools_and_it_serves_no_other() {
 }
 
 #[tokio::test]
+async fn a_team_needs_permission_for_public_documentation() {
+    let teams = Teams::start().await;
+    let public = json!({ "config": { "http": { "openapi": { "isPublic": true } } } });
+    let orders = teams.orders(with(described("api.payments"), public));
+    teams.ann.apply(&[document("api.payments")]).await;
+    assert!(invalid(&teams.ann, &orders, "spec.config.http.openapi.isPublic").await.contains("allowAnonymous"));
+
+    teams.permit(json!({ "allowAnonymous": true })).await;
+    teams.ann.apply(&[orders]).await;
+}
+
+#[tokio::test]
 async fn a_team_asks_only_its_own_people_and_no_allow_of_the_other_side_exempts() {
     let teams = Teams::start().await;
     let Teams { cluster, ann, tokens: [_, vic, _], .. } = &teams;

@@ -11,7 +11,7 @@ use octelium_api::{
         identity_provider::{spec, status},
         user::status::link::Origin,
     },
-    login, long_form, name,
+    login, long_form, name, openapi,
 };
 use octelium_consensus::state::Term;
 
@@ -164,25 +164,26 @@ impl Plan {
         }
     }
 
-    /// The log-in pages have their origin to themselves: a script there could approve log-ins.
+    /// The log-in pages have their origin to themselves: a script there could approve log-ins. Public documentation is there too.
     pub(super) fn check_portal(&self, found: &mut Vec<Violation>) {
         let takes_host = |object: &Object| {
             matches!(object, Object::Service(service) if object.name() == ROOT_SERVICE
                 && service.spec.as_ref().is_some_and(long_form::is_public))
         };
-        let offers_login = |object: &Object| match object {
+        let needs_portal = |object: &Object| match object {
             Object::IdentityProvider(provider) => login::offered(provider).is_some(),
             Object::ClusterConfig(ClusterConfig { spec: Some(spec), .. }) => {
                 spec.authenticator.as_ref().is_some_and(|block| block.enable_passkey_login)
             }
+            Object::Service(service) => service.spec.as_ref().and_then(openapi::block).is_some_and(|it| it.is_public),
             _ => false,
         };
-        let Some(put) = self.puts().find(|put| takes_host(&put.object) || offers_login(&put.object)) else { return };
-        let mut settings =
-            self.list(Kind::IdentityProvider).chain(self.by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG));
-        if self.by_name(Kind::Service, ROOT_SERVICE).is_some_and(takes_host) && settings.any(offers_login) {
+        let Some(put) = self.puts().find(|put| takes_host(&put.object) || needs_portal(&put.object)) else { return };
+        let settings = self.list(Kind::IdentityProvider).chain(self.by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG));
+        let mut settings = settings.chain(self.list(Kind::Service));
+        if self.by_name(Kind::Service, ROOT_SERVICE).is_some_and(takes_host) && settings.any(needs_portal) {
             let message = format!(
-                "the log-in pages need the host {} for themselves, and the public Service `{ROOT_SERVICE}` has it; give that Service another name",
+                "the log-in pages and public documentation need the host {} for themselves, and the public Service `{ROOT_SERVICE}` has it; give that Service another name",
                 self.domain
             );
             found.push(Violation::at(format!("{}spec", put.path), message));

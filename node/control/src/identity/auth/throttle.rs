@@ -133,7 +133,8 @@ impl Throttle {
     }
 }
 
-fn network(ip: &str) -> Option<IpAddr> {
+/// An IPv4 address, or the /64 of an IPv6 address.
+pub fn network(ip: &str) -> Option<IpAddr> {
     match ip.parse().ok()? {
         IpAddr::V6(v6) if v6.to_ipv4_mapped().is_none() => {
             let network = u128::from(v6) & !u128::from(u64::MAX);

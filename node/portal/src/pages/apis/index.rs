@@ -99,13 +99,13 @@ struct Row {
     is_deprecated: bool,
 }
 
-fn row(operation: &Operation) -> Row {
+fn row(api: &Documentation<'_>, operation: &Operation) -> Row {
     Row {
         id: byte_serialize(operation.id.as_bytes()).collect(),
         method: operation.method.to_string(),
         path: line(&[&*operation.prefix, &operation.path].concat()),
         summary: line(&operation.summary),
-        is_deprecated: operation.is_deprecated,
+        is_deprecated: api.is_deprecated(operation),
     }
 }
 
@@ -136,7 +136,7 @@ impl Index {
                 "" => "Other operations".to_owned(),
                 tag => line(tag),
             },
-            rows: same.iter().map(|(_, operation)| row(operation)).collect(),
+            rows: same.iter().map(|(_, operation)| row(api, operation)).collect(),
         };
         let [first, last, count] = [start + 1, end, found.len()].map(|number| words::number(number as u64));
         Self {

@@ -52,7 +52,7 @@ impl Page {
             method: operation.method.to_string(),
             path: line(&[&*operation.prefix, &operation.path].concat()),
             description: prose(&operation.description),
-            is_deprecated: operation.is_deprecated,
+            is_deprecated: api.is_deprecated(operation),
             needs_key: !api.is_anonymous,
             curl,
             parameters: reference.parameters,
