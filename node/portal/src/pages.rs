@@ -18,3 +18,4 @@ mod paging;
 pub mod playground;
 pub mod service;
 pub mod tasks;
+mod terms;

@@ -104,7 +104,7 @@ try {
   await sees(namesake, "You have no keys");
   await sees(namesake, "There is no service that a key of yours could call");
   await namesake.goto(`${PORTAL}/usage`);
-  await sees(namesake, "You haven't used a model this month");
+  await sees(namesake, "No request of yours was counted this month");
   await assertTeamHasPaid(2);
 
   // Once she joins the team herself, she has a whole allowance, and still no role.

@@ -30,6 +30,7 @@ mod rounds;
 mod rules;
 mod spent;
 mod subject_tokens;
+mod terms;
 mod urgent;
 
 use std::sync::Arc;
@@ -44,7 +45,7 @@ use tonic::Code;
 pub use self::{
     approval::Callback,
     browser::{Browser, LoggedIn},
-    budgets::{Allowance, Sharers},
+    budgets::{Allowance, Entitlements, Sharers},
     codes::TotpOffer,
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
@@ -56,6 +57,7 @@ pub use self::{
     passkeys::Challenge,
     provider::{Attempt, Begin, Finished, ProviderResponse},
     refusal::{Reason, Refusal},
+    terms::{Counted, ServiceTerms, Terms},
 };
 pub(crate) use self::{
     device_code::{Polled, occupancy},

@@ -62,6 +62,8 @@ struct Row {
     payer: String,
     /// Empty unless the key is for one team.
     team: String,
+    /// Empty unless the key has a rate limit of its own.
+    rate: String,
     used: String,
     expires: String,
 }
@@ -78,6 +80,7 @@ fn row(key: Credential, session: &SessionEntry, edition: Edition, now: i64) -> R
         label: if metadata.display_name.is_empty() { metadata.name.clone() } else { metadata.display_name },
         name: metadata.name,
         team: spec.team,
+        rate: spec.rate_limit,
         used: words::used(status.last_used_at.map(|at| at.seconds), now),
         expires: words::when(spec.expires_at.map(|at| at.seconds), now),
     }

@@ -288,7 +288,8 @@ async fn a_person_sees_every_budget_that_applies_and_which_one_refuses() {
     let refusing = async || Some(open(&alice, "/usage").await).filter(|page| page.text().contains("refusing"));
     let page = until("the refusing budget", refusing).await;
     assert_eq!(budgets(&page)[0], "of-team: team lab");
-    assert_eq!(after(&page, r#"<span class="effect">"#), ["Used up: it refuses requests"]);
+    let effects = after(&page, r#"<span class="effect">"#);
+    assert!(effects.len() == 1 && effects[0].starts_with("Used up: requests get 429 until it renews on "), "{page:?}");
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use octelium_api::{
 };
 use uuid::Uuid;
 
-use super::{Allowance, Holder, Logins, Reason, Refusal, budgets::Moment};
+use super::{Entitlements, Holder, Logins, Reason, Refusal, budgets::Moment};
 use crate::{
     change::plan::key,
     identity::{
@@ -23,14 +23,24 @@ use crate::{
     reports::usage,
 };
 
-/// A person's requests to models.
+/// The most rows by key and Service. Keys come and go, so a month can have many.
+const KEY_ROWS_MAX: u32 = 200;
+
+/// A person's calls to models, and their metered requests to other Services.
 pub struct Usage {
     /// Like `December 2026`.
     pub month: String,
-    /// In that month, by Service and model.
-    pub rows: Vec<control::Usage>,
+    /// The calls to models in that month, by Service, model and payer.
+    pub by_model: Vec<control::Usage>,
+    pub by_day: Vec<control::Usage>,
+    /// By key and Service, the costliest first.
+    pub by_key: Vec<control::Usage>,
+    /// Whether `by_key` leaves rows out.
+    pub has_more_keys: bool,
     pub total: control::Usage,
-    pub budgets: Vec<Allowance>,
+    /// Whether every node has reported its latest requests.
+    pub is_current: bool,
+    pub entitlements: Entitlements,
 }
 
 impl Logins {
@@ -83,15 +93,22 @@ impl Logins {
         let now = time(self.now_unix());
         // Only the day tells apart two namesakes that older versions have created.
         let made = session.user.resource().and_then(|user| user.metadata.as_ref()?.created_at).unwrap_or_default();
-        let request = SummarizeUsageRequest {
-            by: ["service", "model", "payer"].map(str::to_owned).into(),
+        let request = |by: &str, limit| SummarizeUsageRequest {
+            by: by.split(',').map(str::to_owned).collect(),
+            limit,
+            skip_latest: true,
             since: now.strftime("%Y-%m-01").to_string().max(time(made.seconds).strftime("%Y-%m-%d").to_string()),
             user: session.user.reference.name.clone(),
             ..SummarizeUsageRequest::default()
         };
-        let summary = usage::of_user(&self.0, session.principal.ledger_uid(), request).await?;
+        let is_current = usage::flush(&self.0).await.is_empty();
+        let uid = session.principal.ledger_uid();
+        let by_model = usage::of_user(&self.0, uid, request("service,model,payer", 0)).await?;
+        let by_day = usage::of_user(&self.0, uid, request("day", 0)).await?;
+        let by_key = usage::of_user(&self.0, uid, request("key,service", KEY_ROWS_MAX)).await?;
         drop(turn);
-        // Only now, since the summary has made the nodes report what was spent.
+
+        // Only now, since the nodes have reported what was spent.
         let (store, inner, session) = (&self.0.store, self.0.clone(), session.clone());
         let moment = Moment {
             state: store.replica.state(),
@@ -100,9 +117,17 @@ impl Logins {
             unix_nanos: store.views.clock.unix_nanos(store.now().unix_nanos()),
         };
         let listing =
-            self.0.one_listing(move || moment.allowances(&session, |uid| inner.store.views.sessions.get(uid)));
-        let budgets = listing.await.map_err(|status| Reason::Unavailable.because(status.message()))?;
-        let month = now.strftime("%B %Y").to_string();
-        Ok(Usage { month, rows: summary.rows, total: summary.total.unwrap_or_default(), budgets })
+            self.0.one_listing(move || moment.entitlements(&session, |uid| inner.store.views.sessions.get(uid)));
+        let entitlements = listing.await.map_err(|status| Reason::Unavailable.because(status.message()))?;
+        Ok(Usage {
+            month: now.strftime("%B %Y").to_string(),
+            by_model: by_model.rows,
+            by_day: by_day.rows,
+            by_key: by_key.rows,
+            has_more_keys: by_key.row_count > u64::from(KEY_ROWS_MAX),
+            total: by_day.total.unwrap_or_default(),
+            is_current,
+            entitlements,
+        })
     }
 }

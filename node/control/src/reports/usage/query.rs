@@ -202,7 +202,10 @@ impl Query {
 
     pub fn selects(&self, labels: &Labels) -> bool {
         let is_namesake = self.user_uid.as_ref().is_some_and(|uid| *uid != labels.user_uid);
+        // A person's own usage by model has only calls to models.
+        let lacks_model = self.user_uid.is_some() && self.by.contains(&Column::Model) && labels.operation().is_some();
         !is_namesake
+            && !lacks_model
             && self.filters.iter().all(|(column, wanted)| match column {
                 Column::Group => labels.groups.contains(wanted),
                 _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,

@@ -155,7 +155,9 @@ async fn the_usage_page_has_a_persons_own_requests_and_budgets() {
         (has_all && page.text().contains("Counts the last 24 hours · $0.0012 used")).then_some(page)
     })
     .await;
-    assert_eq!(between(&page, r#"<th scope="row">"#, "</small>"), ["gpt-ok<small>ai · paid by staff"]);
+    let rows = between(&page, r#"<th scope="row">"#, "</th>");
+    assert_eq!(rows[0], "gpt-ok<small>ai · paid by staff</small>");
+    assert_eq!(rows.len(), 3, "one model, one key and one day: {rows:?}");
     assert_eq!(between(&page, r#"<span class="badge">"#, "<"), ["yours", "yours", "set by the service", "everyone"]);
     assert!(page.text().contains("$3.00 left of $3.00"));
 }
