@@ -1,7 +1,8 @@
-//! Chromium and `oidc-provider` against a node. The cases are in `cases.mjs` and `members.mjs` of `node/tests/browser`.
+//! Chromium and `oidc-provider` against a node. The cases are in `cases.mjs`, `members.mjs` and `customer.mjs` of `node/tests/browser`.
 
 use crate::support::{
     browser::run_script,
+    calendar::avoid_midnight,
     process::Process,
     provider::{Provider, Vendor},
     tool,
@@ -26,4 +27,14 @@ async fn a_member_is_charged_to_her_team_and_leaves_nothing_to_her_namesake() {
     let node = Process::start(directory.path(), &[], &[]).await.unwrap();
     node.api().await;
     run_script("members.mjs", &node, &provider.url()).await;
+}
+
+#[tokio::test]
+async fn an_invited_customer_reads_the_documentation_makes_a_key_uses_up_the_plan_and_sees_why() {
+    avoid_midnight().await;
+    let directory = tempfile::tempdir().unwrap();
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let node = Process::start(directory.path(), &[], &[]).await.unwrap();
+    node.api().await;
+    run_script("customer.mjs", &node, "").await;
 }
