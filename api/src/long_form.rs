@@ -7,15 +7,18 @@ pub mod closed;
 pub(crate) mod credential;
 mod defaults;
 pub mod egress;
+mod headers;
 pub mod mounts;
 mod plugins;
 pub mod rate_limit;
 pub mod responses;
 pub mod routes;
+pub(crate) mod timeout;
 pub mod upstream;
 
 use std::borrow::Cow;
 
+use self::upstream::Endpoints;
 use crate::{
     allow,
     core::service::{
@@ -81,8 +84,9 @@ pub fn written_out(spec: &Spec) -> Cow<'_, Spec> {
     let mut long = Cow::Borrowed(spec);
     plugins::add_conditions(&mut long);
     rate_limit::expand(spec, &mut long);
-    // Before the defaults, which depend on it.
+    // Before the defaults, which depend on these.
     credential::expand(spec, &mut long);
+    timeout::expand(spec, &mut long);
     if is_short(spec) {
         long = Cow::Owned(with_upstreams(&long));
     }
@@ -111,6 +115,8 @@ fn with_upstreams(written: &Spec) -> Spec {
     let mut long = Spec { mode: mode.into(), is_public: true, routes: Vec::new(), ..written.clone() };
     long.upstream.clear();
     long.upstreams.clear();
+    long.weights.clear();
+    long.standby.clear();
     if !written.egress.is_empty() {
         egress::expand(written, &mut long);
         return long;
@@ -120,9 +126,9 @@ fn with_upstreams(written: &Spec) -> Spec {
     let is_http = !matches!(mode, Mode::Llm | Mode::Mcp);
     match upstream::of(written) {
         [] => {}
-        texts if is_http => upstream::mount(config, "", texts),
+        _ if is_http => upstream::mount(config, "", Endpoints::of(written)),
         // The URL of a provider or an MCP server keeps its path.
-        texts => upstream::set(config, texts.iter().map(|text| upstream::url(text).into_owned()).collect()),
+        _ => upstream::set(config, Endpoints::of(written)),
     }
     if is_http && let Some(http) = upstream::http_of(config) {
         defaults::set(written, http);
@@ -180,6 +186,12 @@ fn added_config<'p>(written: &Spec, path: &'p str) -> Option<(usize, &'p str)> {
     Some((index.parse::<usize>().ok()?.checked_sub(named)?, rest))
 }
 
+/// Such as `spec.upstream[1]`, for a member of a configuration that stems from the Service's own short `upstream`.
+fn own_upstream_path(written: &Spec, member: &str) -> Option<String> {
+    let endpoints = Some(Endpoints::of(written)).filter(|endpoints| !endpoints.urls.is_empty())?;
+    Some(format!("spec{}", upstream::written_member(member, endpoints)?))
+}
+
 /// Gives a path of the long form as it was written.
 pub fn written_path(mode: Mode, path: &str) -> String {
     match mode {
@@ -192,16 +204,15 @@ pub fn written_path(mode: Mode, path: &str) -> String {
 /// The same for the violations of a Service, which is given as it was written.
 pub fn as_written(spec: &Spec, violations: &mut [Violation]) {
     for Violation { path, .. } in violations {
-        let own = path.strip_prefix("spec.config").filter(|_| !upstream::of(spec).is_empty());
-        let short = match own.and_then(upstream::written_member) {
-            Some(member) => Some(format!("spec{member}")),
-            None => routes::written_path(spec, path)
-                .or_else(|| egress::written_path(spec, path))
-                .or_else(|| llm::providers::written_path(spec, path)),
-        };
+        let own = path.strip_prefix("spec.config").and_then(|member| own_upstream_path(spec, member));
+        let short = own
+            .or_else(|| routes::written_path(spec, path))
+            .or_else(|| egress::written_path(spec, path))
+            .or_else(|| llm::providers::written_path(spec, path));
         let long = short.as_ref().unwrap_or(path);
         let of_field = credential::written_path(spec, long).or_else(|| rate_limit::written_path(spec, long));
-        let of_field = of_field.or_else(|| responses::written_path(spec, long));
+        let of_field =
+            of_field.or_else(|| responses::written_path(spec, long)).or_else(|| timeout::written_path(spec, long));
         *path = of_field.unwrap_or_else(|| written_path(mode(spec), long));
     }
 }

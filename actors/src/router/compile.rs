@@ -62,8 +62,18 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 /// # Errors
 /// All violations at once.
 pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>> {
-    let spec = long_form(service);
     let mut violations = Vec::new();
+    // In the long form, a route's rules stand among others, at other positions.
+    for (index, route) in service.spec.iter().flat_map(|spec| &spec.routes).enumerate() {
+        if let Some(block) = &route.header {
+            HeaderRules::compile(block, &format!("spec.routes[{index}].header"), &mut violations);
+        }
+    }
+    if !violations.is_empty() {
+        return Err(violations);
+    }
+
+    let spec = long_form(service);
     let mut named = HashMap::new();
     let (config, _, mut unpriced) =
         configs(service, &spec, &Upstreams::default(), &mut Vec::new(), &mut named, &mut violations);

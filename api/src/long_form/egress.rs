@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use super::{credential, routes, upstream};
+use super::{
+    credential, routes,
+    upstream::{self, Endpoints},
+};
 use crate::{
     config::DEFAULT,
     core::{
@@ -91,16 +94,18 @@ fn config(written: &Spec, host: &str, shared_auth: Option<&Auth>) -> Config {
         false => entry.and_then(|entry| entry.upstream_auth.clone()).map(credential::block),
     };
     let mirrors = match entry {
-        Some(entry) if !entry.upstream.is_empty() => std::slice::from_ref(&entry.upstream),
-        _ => upstream::of(written),
+        Some(entry) if !entry.upstream.is_empty() => {
+            Endpoints::with_equal_shares(std::slice::from_ref(&entry.upstream))
+        }
+        _ => Endpoints::of(written),
     };
 
     // Only a mirror has addresses that callers don't know.
-    let header = mirrors.is_empty().then(|| Header { keep_upstream_addresses: true, ..Header::default() });
+    let header = mirrors.urls.is_empty().then(|| Header { keep_upstream_addresses: true, ..Header::default() });
     let http = Http { auth, header, ..Http::default() };
     let mut config = Config { parent: DEFAULT.to_owned(), r#type: Some(Type::Http(http)), ..Config::default() };
-    match mirrors {
-        [] => upstream::set(&mut config, vec![format!("https://{host}")]),
+    match mirrors.urls {
+        [] => upstream::set(&mut config, Endpoints::with_equal_shares(&[format!("https://{host}")])),
         _ => upstream::mount(&mut config, "", mirrors),
     }
     config
@@ -110,7 +115,7 @@ fn config(written: &Spec, host: &str, shared_auth: Option<&Auth>) -> Config {
 pub(super) fn written_path(written: &Spec, path: &str) -> Option<String> {
     let (index, rest) = super::added_config(written, path)?;
     let host = written.egress.get(index)?;
-    let url_member = upstream::written_member(rest);
+    let url_member = upstream::written_member(rest, Endpoints::of(written));
 
     if let Some((position, entry)) = override_of(written, host) {
         let own_url = url_member.clone().filter(|_| !entry.upstream.is_empty());

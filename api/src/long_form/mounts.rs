@@ -4,7 +4,7 @@ use url::Url;
 
 use super::{
     routes::{is_under, is_under_in_any_case, prefix},
-    upstream,
+    upstream::{self, Endpoints},
 };
 use crate::{config, core::service::Spec};
 
@@ -17,11 +17,11 @@ struct Mount {
 }
 
 impl Mount {
-    fn new(field: String, path: &str, written: &[String]) -> Option<Self> {
-        let first = upstream::url(written.first()?);
+    fn new(field: String, path: &str, written: Endpoints<'_>) -> Option<Self> {
+        let first = upstream::url(written.urls.first()?);
         let (_, base) = upstream::split(&first);
         let base = prefix(if base.is_empty() { path } else { base }).to_owned();
-        let origins = written.iter().filter_map(|text| upstream::split(&upstream::url(text)).0.parse().ok());
+        let origins = written.texts().filter_map(|text| upstream::split(&upstream::url(text)).0.parse().ok());
         Some(Self { field, path: prefix(path).to_owned(), origins: origins.collect(), base })
     }
 
@@ -52,11 +52,11 @@ impl Mounts {
     pub fn of(spec: &Spec) -> Self {
         let long: Vec<_> = spec.config.iter().flat_map(|it| config::upstream_urls(it, "spec.config")).collect();
         let urls: Vec<_> = long.iter().map(|it| it.url.to_owned()).collect();
-        let own = Mount::new("spec.upstream".to_owned(), "", upstream::of(spec))
-            .or_else(|| Mount::new(long.first()?.path.clone(), "", &urls));
+        let own = Mount::new("spec.upstream".to_owned(), "", Endpoints::of(spec))
+            .or_else(|| Mount::new(long.first()?.path.clone(), "", Endpoints::with_equal_shares(&urls)));
 
         let of_routes = spec.routes.iter().enumerate().filter_map(|(index, route)| {
-            Mount::new(format!("spec.routes[{index}].upstream"), &route.path, upstream::of_route(route))
+            Mount::new(format!("spec.routes[{index}].upstream"), &route.path, Endpoints::of_route(route))
         });
         Self(own.into_iter().chain(of_routes).collect())
     }

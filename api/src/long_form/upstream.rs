@@ -23,6 +23,38 @@ pub fn of_route(route: &PathRoute) -> &[String] {
     if route.upstream.is_empty() { &route.upstreams } else { std::slice::from_ref(&route.upstream) }
 }
 
+/// The `upstream` of a Service or route, with the fields that belong to it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Endpoints<'s> {
+    /// The texts of `upstream`.
+    pub urls: &'s [String],
+    /// One for each of them, or none.
+    pub weights: &'s [u32],
+    /// The texts of `standby`.
+    pub standby: &'s [String],
+}
+
+impl<'s> Endpoints<'s> {
+    /// Those of a Service.
+    pub fn of(spec: &'s Spec) -> Self {
+        Self { urls: of(spec), weights: &spec.weights, standby: &spec.standby }
+    }
+
+    /// Those of a route.
+    pub fn of_route(route: &'s PathRoute) -> Self {
+        Self { urls: of_route(route), weights: &route.weights, standby: &route.standby }
+    }
+
+    pub(super) fn with_equal_shares(urls: &'s [String]) -> Self {
+        Self { urls, ..Self::default() }
+    }
+
+    /// All their texts, with the standbys last.
+    pub fn texts(self) -> impl Iterator<Item = &'s str> {
+        self.urls.iter().chain(self.standby).map(String::as_str)
+    }
+}
+
 /// The values of `upstream` and `upstreams` for these texts.
 pub fn fields(mut texts: Vec<String>) -> (String, Vec<String>) {
     (if texts.len() == 1 { texts.remove(0) } else { String::new() }, texts)
@@ -30,7 +62,8 @@ pub fn fields(mut texts: Vec<String>) -> (String, Vec<String>) {
 
 /// The URLs that a Service in either form names for its requests, each once.
 pub fn urls(spec: &Spec) -> Vec<String> {
-    let short = of(spec).iter().chain(spec.routes.iter().flat_map(of_route)).map(String::as_str);
+    let of_routes = spec.routes.iter().map(Endpoints::of_route);
+    let short = [Endpoints::of(spec)].into_iter().chain(of_routes).flat_map(Endpoints::texts);
     let long = config::all(spec).flat_map(|(_, it)| config::upstream_urls(it, "")).map(|upstream| upstream.url);
     let mut seen = std::collections::HashSet::new();
     short.chain(long).filter(|text| seen.insert(*text)).map(str::to_owned).collect()
@@ -53,23 +86,34 @@ pub fn split(url: &str) -> (&str, &str) {
     url.split_at(url[host..].find('/').map_or(url.len(), |at| host + at))
 }
 
-/// Sends the requests of a configuration to these URLs.
-pub(super) fn set(config: &mut Config, mut urls: Vec<String>) {
+/// Sends the requests of a configuration to these endpoints. Their URLs keep their paths.
+pub(super) fn set(config: &mut Config, endpoints: Endpoints<'_>) {
+    set_urls(config, endpoints, endpoints.texts().map(|text| url(text).into_owned()).collect());
+}
+
+/// `urls` has one for each of the endpoints' texts.
+fn set_urls(config: &mut Config, endpoints: Endpoints<'_>, mut urls: Vec<String>) {
+    let endpoint = |(index, url): (usize, String)| upstream::loadbalance::Endpoint {
+        url,
+        weight: endpoints.weights.get(index).copied(),
+        is_standby: index >= endpoints.urls.len(),
+        ..Default::default()
+    };
     let r#type = if urls.len() == 1 {
         upstream::Type::Url(urls.remove(0))
     } else {
-        let endpoints = urls.into_iter().map(|url| upstream::loadbalance::Endpoint { url, ..Default::default() });
-        upstream::Type::Loadbalance(upstream::Loadbalance { endpoints: endpoints.collect(), ..Default::default() })
+        let endpoints = urls.into_iter().enumerate().map(endpoint).collect();
+        upstream::Type::Loadbalance(upstream::Loadbalance { endpoints, ..Default::default() })
     };
     config.upstream.get_or_insert_default().r#type = Some(r#type);
 }
 
-/// The same for the requests under `prefix`, which the upstream's path replaces if it has one.
-pub(super) fn mount(config: &mut Config, prefix: &str, texts: &[String]) {
-    set(config, texts.iter().map(|text| split(&url(text)).0.to_owned()).collect());
+/// Sends the requests under `prefix` to these endpoints. Their path replaces it, if they have one.
+pub(super) fn mount(config: &mut Config, prefix: &str, endpoints: Endpoints<'_>) {
+    set_urls(config, endpoints, endpoints.texts().map(|text| split(&url(text)).0.to_owned()).collect());
 
     // All have the same path.
-    let first = url(texts.first().map_or("", String::as_str));
+    let first = url(endpoints.texts().next().unwrap_or_default());
     let (_, path) = split(&first);
     let base = path.trim_end_matches('/');
     let mut rewrite = Path { is_mount: true, ..Path::default() };
@@ -86,10 +130,19 @@ pub(super) fn mount(config: &mut Config, prefix: &str, texts: &[String]) {
     }
 }
 
-/// Such as `.upstream[1]`, for the member of a configuration that [`set`] has made of it.
-pub(super) fn written_member(member: &str) -> Option<String> {
-    let index = member.strip_prefix(".upstream.loadbalance.endpoints").map(|rest| rest.trim_end_matches(".url"));
-    index.or((member == ".upstream.url").then_some("")).map(|index| format!(".upstream{index}"))
+/// Such as `.upstream[1]`, for the member of a configuration that was made of these endpoints.
+pub(super) fn written_member(member: &str, endpoints: Endpoints<'_>) -> Option<String> {
+    if matches!(member, ".upstream.url" | ".upstream.loadbalance.endpoints") {
+        return Some(".upstream".to_owned());
+    }
+    let (index, rest) = member.strip_prefix(".upstream.loadbalance.endpoints[")?.split_once(']')?;
+    let index: usize = index.parse().ok()?;
+    Some(match index.checked_sub(endpoints.urls.len()) {
+        Some(index) => format!(".standby[{index}]"),
+        None if rest == ".weight" => format!(".weights[{index}]"),
+        None if endpoints.urls.len() == 1 => ".upstream".to_owned(),
+        None => format!(".upstream[{index}]"),
+    })
 }
 
 /// The `http` block, which is added if the configuration has no block.

@@ -13,6 +13,7 @@ pub fn is_dollars(field: &FieldDescriptor) -> bool {
     let Some(path) = field.full_name().strip_prefix("octelium.api.main.core.v1.") else { return false };
     let is_listed = match field.name() {
         "budget" => true,
+        "price" => matches!(path, "Service.Spec.price" | "Service.Spec.PathRoute.price"),
         "total" | "perUser" | "perEndUser" | "amount" => path.starts_with("Budget."),
         _ => path.starts_with("Service.Spec.Config.LLM.Price."),
     };

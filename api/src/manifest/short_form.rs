@@ -41,11 +41,14 @@ pub(super) fn wrong_shape(field: &FieldDescriptor, node: &Node<'_>) -> Option<&'
             "expected one URL, like `upstream: http://10.0.0.5:8080`, or a list of them"
         }
         "Spec.rateLimit" | "Spec.PathRoute.rateLimit" if !is_text() => crate::long_form::rate_limit::EXPECTED,
+        "Spec.standby" | "Spec.PathRoute.standby" if !is_list => {
+            "expected a list of URLs in brackets, like `[\"http://10.1.0.5:8080\"]`"
+        }
         "Spec.egress" if !is_list => "expected a list of hosts in brackets, like `[github.com, api.github.com]`",
         "Spec.EgressOverride.upstream" if !is_text() => {
             "expected one URL, like `upstream: https://mirror.example.com/npm`"
         }
-        "Spec.upstreamAuth" | "Spec.EgressOverride.upstreamAuth" if !is_mapping => {
+        "Spec.upstreamAuth" | "Spec.EgressOverride.upstreamAuth" | "Spec.PathRoute.upstreamAuth" if !is_mapping => {
             "expected the name of a Secret, like `upstreamAuth: {fromSecret: api-key}`"
         }
         "Spec.routes" if !is_list => "expected a list, like `[{path: /api, upstream: \"http://10.0.0.5:8080\"}]`",
@@ -75,7 +78,9 @@ pub(super) fn hint(message: &MessageDescriptor, key: &str) -> Option<&'static st
         ("Spec.PathRoute", "stripPrefix" | "removePrefix" | "addPrefix" | "rewrite") => {
             "; a path in `upstream` replaces the prefix, so `http://10.0.0.5:8080/` removes it"
         }
-        ("Spec", "auth" | "credential" | "apiKey" | "secret" | "token") => "; did you mean `upstreamAuth`?",
+        ("Spec" | "Spec.PathRoute", "auth" | "credential" | "apiKey" | "secret" | "token") => {
+            "; did you mean `upstreamAuth`?"
+        }
         ("Spec.PathRoute", "public" | "isPublic" | "open" | "anonymous") => "; did you mean `isAnonymous`?",
         ("Spec.Allow", "all" | "any" | "anyone" | "everyone" | "authenticated") => {
             "; `loggedIn: true` admits everyone who is logged in, and `isAnonymous: true` in place of `allow` anybody"

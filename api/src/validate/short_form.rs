@@ -2,20 +2,24 @@
 
 mod anonymous;
 mod egress;
+mod endpoints;
 mod settings;
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::{Report, url};
+use super::{Report, headers, url};
 use crate::{
     core::service::{
         Spec,
         spec::{
-            Mode,
+            Mode, PathRoute,
             config::{Http, Type, upstream::Type as Long},
         },
     },
-    long_form::{self, routes, upstream},
+    long_form::{
+        self, routes,
+        upstream::{self, Endpoints},
+    },
 };
 
 const URLS_MAX: usize = 100;
@@ -27,6 +31,7 @@ pub(super) fn check(spec: &Spec, report: &mut Report) -> bool {
     let earlier = report.list.len();
     settings::check(spec, report);
     egress::check(spec, report);
+    endpoints::check(spec, "spec", Endpoints::of(spec), report);
     if upstream::of(spec).is_empty() && spec.routes.is_empty() {
         return report.list.len() == earlier;
     }
@@ -98,6 +103,10 @@ fn conflicts<const N: usize>(short: &str, long: [Option<&str>; N], report: &mut 
     }
 }
 
+fn has_user(spec: &Spec) -> bool {
+    spec.config.iter().flat_map(|config| &config.upstream).any(|long| !long.user.is_empty())
+}
+
 fn has_base_path(text: &str) -> bool {
     !matches!(upstream::split(&upstream::url(text)).1, "" | "/")
 }
@@ -122,8 +131,7 @@ fn check_urls(spec: &Spec, field: &str, one: &str, list: &[String], report: &mut
     }
 
     // The gateway would dial them itself.
-    let has_user = spec.config.iter().flat_map(|config| &config.upstream).any(|long| !long.user.is_empty());
-    if has_user && list.len() > 1 {
+    if has_user(spec) && list.len() > 1 {
         report.add(field, "a list can't be combined with `spec.config.upstream.user`; use `loadbalance`");
     }
 
@@ -135,7 +143,7 @@ fn check_urls(spec: &Spec, field: &str, one: &str, list: &[String], report: &mut
         } else if upstream::split(url).1 != upstream::split(&urls[0]).1 {
             report.add(&at, "its path differs from that of the first; all need the same");
         } else if urls[..index].contains(url) {
-            report.add(&at, "is given twice; for weights, use `spec.config.upstream.loadbalance`");
+            report.add(&at, "is given twice; for a larger share, use `weights`");
         }
     }
 }
@@ -159,6 +167,14 @@ fn check_url(text: &str, mode: Mode) -> Result<(), String> {
 fn route(spec: &Spec, index: usize, report: &mut Report) {
     let (route, at) = (&spec.routes[index], format!("spec.routes[{index}]"));
     check_urls(spec, &format!("{at}.upstream"), &route.upstream, &route.upstreams, report);
+    endpoints::check(spec, &at, Endpoints::of_route(route), report);
+    if let Some(header) = &route.header {
+        headers::check(&format!("{at}.header"), header, false, report);
+    }
+    if let Some(fault) = route.upstream_auth.as_ref().and_then(settings::auth_fault) {
+        report.add(&format!("{at}.upstreamAuth"), fault);
+    }
+
     if let Err(message) = check_path(&route.path) {
         return report.add(&format!("{at}.path"), message);
     }
@@ -174,10 +190,15 @@ fn route(spec: &Spec, index: usize, report: &mut Report) {
             || routes::with_upstream(spec).any(|(_, other)| overlaps(&other.path));
         // It is anonymous itself, or asks for a log-in again.
         let decides_login = routes::anonymous(spec).any(|open| routes::is_under(&route.path, &open.path));
+        let has_receiver = any_upstream(spec).is_some() || routes::Settings::at(spec, &route.path).mount.is_some();
         if !is_served {
             report.add(&format!("{at}.upstream"), "missing, and the Service has no `upstream` either");
-        } else if route.allow.is_none() && route.require.is_empty() && route.rate_limit.is_empty() && !decides_login {
-            report.add(&at, "changes nothing; give it `upstream`, `allow`, `isAnonymous`, `rateLimit` or `require`");
+        } else if *route == (PathRoute { path: route.path.clone(), ..PathRoute::default() }) && !decides_login {
+            report
+                .add(&at, "changes nothing; give it a field such as `upstream`, `allow`, `isAnonymous` or `rateLimit`");
+        } else if route.upstream_auth.is_some() && !has_receiver {
+            let message = "reaches no upstream; a route with its own `upstream` needs its own credential";
+            report.add(&format!("{at}.upstreamAuth"), message);
         }
     } else if let Some(field) = any_upstream(spec).filter(|_| prefix.is_empty()) {
         report.add(&format!("{at}.upstream"), format!("the route `/` leaves no path for `{field}`; keep one"));
@@ -206,11 +227,19 @@ pub(super) fn check_path(path: &str) -> Result<(), String> {
 }
 
 fn beside_routes(spec: &Spec, report: &mut Report) {
-    let texts: Vec<_> = routes::with_upstream(spec).map(|(_, route)| upstream::of_route(route)).collect();
+    // A credential is confined to its route's path, as an upstream is.
+    let is_mount = |route: &PathRoute| !upstream::of_route(route).is_empty() || route.upstream_auth.is_some();
+    if spec.routes.iter().any(is_mount) {
+        conflicts("spec.routes", [rules(spec), response(spec), rewrite(spec)], report);
+    } else if spec.routes.iter().any(routes::has_settings) {
+        conflicts("spec.routes", [rules(spec)], report);
+    }
+
+    let sharing = routes::with_upstream(spec).filter(|(_, route)| route.upstream_auth.is_none());
+    let texts: Vec<_> = sharing.map(|(_, route)| upstream::of_route(route)).collect();
     if texts.is_empty() {
         return;
     }
-    conflicts("spec.routes", [rules(spec), response(spec), rewrite(spec)], report);
 
     // The members of a list stand for one server.
     let origin = |text: &String| upstream::split(&upstream::url(text)).0.to_ascii_lowercase();
@@ -221,7 +250,7 @@ fn beside_routes(spec: &Spec, report: &mut Report) {
     let long = http(spec).and_then(|http| http.auth.as_ref()).map(|_| "spec.config.http.auth");
     if has_several && let Some(field) = long.or(spec.upstream_auth.as_ref().map(|_| "spec.upstreamAuth")) {
         let message = format!(
-            "would send the credential of `{field}` to several servers; give each its own Service, or use `dynamicConfig`"
+            "would send the credential of `{field}` to several servers; give each route its own `upstreamAuth`"
         );
         report.add("spec.routes", message);
     }

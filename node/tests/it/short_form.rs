@@ -6,8 +6,8 @@ use crate::{
     fixtures::grpc::peers::{Server, unary},
     support::{
         cluster::Cluster,
-        http::get,
-        manifest::resource,
+        http::{Call, get},
+        manifest::{resource, secret},
         upstream::{Reply, Upstream, answer},
     },
 };
@@ -127,4 +127,52 @@ async fn headers_redirects_cookies_and_websockets_work_without_settings() {
     connection.send(upgrade.bytes()).await;
     let received = connection.rest().await;
     assert!(received.starts_with("HTTP/1.1 101") && received.ends_with("hello"), "{received}");
+}
+
+#[tokio::test]
+async fn a_route_has_its_own_credential_headers_and_timeout() {
+    let cluster = Cluster::start().await;
+    let own =
+        Upstream::start(|seen| if seen.target == "/slow" { Reply::Hang } else { answer("200 OK", &[], "") }).await;
+    let other = Upstream::ok().await;
+    let token = cluster.api.caller("ann").await;
+
+    let tier = |value: &str| json!({ "addRequestHeaders": [{ "key": "X-Tier", "value": value }] });
+    let routes = json!([
+        { "path": "/paid", "upstreamAuth": { "fromSecret": "paid", "header": "X-Key" }, "header": tier("paid") },
+        { "path": "/paid/gold", "header": tier("gold") },
+        { "path": "/paid/elsewhere", "upstream": other.url() },
+        { "path": "/paid/sample", "isAnonymous": true },
+        { "path": "/paid/trial", "isAnonymous": true, "withUpstreamAuth": true },
+        { "path": "/slow", "timeout": "50ms" },
+    ]);
+    let config = json!({ "header": { "removeRequestHeaders": ["X-Tier"] } });
+    let shop = for_ann("shop", json!({ "upstream": own.url(), "routes": routes, "config": config }));
+    cluster.api.apply(&[secret("paid", "dummy-key"), shop]).await;
+
+    let as_ann = |call: Call| call.header("X-Octelium-Auth", &token);
+    for (path, upstream, expected) in [
+        ("/", &own, [None, None, Some("token own")]),
+        ("/paid/x", &own, [Some("dummy-key"), Some("paid"), None]),
+        ("/paid/gold", &own, [Some("dummy-key"), Some("gold"), None]),
+        ("/paid/elsewhere", &other, [None, Some("paid"), Some("token own")]),
+        ("/paid/sample", &own, [None, Some("paid"), None]),
+        ("/paid/trial", &own, [Some("dummy-key"), Some("paid"), None]),
+    ] {
+        let call = as_ann(get("shop", path)).header("Authorization", "token own").header("X-Tier", "chosen");
+        assert_eq!(cluster.call(&call).await.status, 200, "{path}");
+        let seen = upstream.only();
+        assert_eq!(["x-key", "x-tier", "authorization"].map(|name| seen.header(name)), expected, "{path}");
+    }
+
+    assert_eq!(cluster.call(&as_ann(get("shop", "/paid/..;/x"))).await.code(), "PATH_INVALID");
+    let copy = |to: &str| as_ann(Call::new("COPY", "shop", "/paid/x")).header("Destination", to);
+    assert_eq!(cluster.call(&copy("/paid/y")).await.status, 200);
+    assert_eq!(cluster.call(&copy("/y")).await.code(), "PATH_INVALID");
+    assert_eq!(cluster.call(&as_ann(get("shop", "/slow"))).await.status, 504);
+
+    let header = json!({ "addRequestHeaders": [{ "key": "X-A", "eval": "ctx." }] });
+    let faulty = for_ann("faulty", json!({ "upstream": own.url(), "routes": [{ "path": "/a", "header": header }] }));
+    let refusal = format!("{:?}", cluster.api.try_apply(&faulty.to_string()).await.unwrap_err());
+    assert!(refusal.contains("spec.routes[0].header.addRequestHeaders[0].eval"), "{refusal}");
 }

@@ -38,6 +38,11 @@ async fn lists_rules_and_teams_see_the_long_form() {
     invalid(&teams.ann, &service("other.payments", json!({ "upstream": URL })), "spec.upstream").await;
     let routes = json!({ "upstream": url, "routes": [{ "path": "/a", "upstream": URL }] });
     invalid(&teams.ann, &service("other.payments", routes), "spec.routes[0].upstream").await;
+    invalid(&teams.ann, &service("other.payments", json!({ "upstream": url, "standby": [URL] })), "spec.standby[0]")
+        .await;
+    let routes =
+        json!({ "upstream": url, "routes": [{ "path": "/a", "upstreamAuth": { "fromSecret": "of-cluster" } }] });
+    invalid(&teams.ann, &service("other.payments", routes), "spec.routes[0].upstreamAuth.fromSecret").await;
 
     let of_mode = ListServiceOptions { mode: Mode::Http.into(), search: "orders".into(), ..Default::default() };
     let stored = api.core().list_service(of_mode).await.unwrap().into_inner().items.remove(0);

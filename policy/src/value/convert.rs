@@ -29,6 +29,9 @@ impl Value {
             let spec = Spec {
                 upstream: upstream.clone(),
                 upstreams: written.upstreams.clone(),
+                weights: written.weights.clone(),
+                standby: written.standby.clone(),
+                timeout: written.timeout,
                 upstream_auth: written.upstream_auth.clone(),
                 egress_overrides: written.egress_overrides.clone(),
                 rate_limit: written.rate_limit.clone(),

@@ -22,6 +22,8 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             report.add(&at("isAnonymous"), "`spec.isAnonymous` opens the whole Service; remove one of them");
         } else if route.allow.is_some() {
             report.add(&at("allow"), "can't be combined with `isAnonymous`, with which nobody logs in; keep one");
+        } else if route.upstream_auth.is_some() && !route.with_upstream_auth {
+            report.add(&at("upstreamAuth"), "an anonymous route sends no credential, unless it has `withUpstreamAuth`");
         } else if let Some(field) = rewrite(spec) {
             let message = format!(
                 "can't be combined with `{field}`, which could lead to other paths; give the route an `upstream` with a path"

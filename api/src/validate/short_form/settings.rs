@@ -1,4 +1,4 @@
-//! `rateLimit` and `upstreamAuth` as they are written.
+//! `rateLimit`, `timeout` and `upstreamAuth` as they are written.
 
 use crate::{
     config::{self, DEFAULT},
@@ -9,7 +9,7 @@ use crate::{
             dynamic_config::{Rule, rule},
         },
     },
-    long_form::{credential, rate_limit, routes},
+    long_form::{credential, rate_limit, routes, timeout},
     validate::Report,
 };
 
@@ -25,20 +25,27 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
         }
     }
 
+    if spec.timeout.is_some() && timeout::is_long(spec) {
+        report.add("spec.timeout", "is short for the `timeouts.responseHead` of `spec.config`; keep one");
+    } else if spec.timeout.is_some() && !has_upstream(spec) {
+        report.add("spec.timeout", "needs an `upstream`; models and named configurations have timeouts of their own");
+    }
+
     let Some(auth) = &spec.upstream_auth else { return };
     let fault = if credential::is_long(spec) {
         "can't be combined with the `auth` of `spec.config`; keep one"
     } else if let Some(fault) = auth_fault(auth) {
         fault
-    } else if super::any_upstream(spec).is_none()
-        && routes::with_upstream(spec).next().is_none()
-        && spec.egress.is_empty()
-    {
+    } else if !has_upstream(spec) {
         "needs an `upstream`; providers and named configurations have credentials of their own"
     } else {
         return;
     };
     report.add("spec.upstreamAuth", fault);
+}
+
+fn has_upstream(spec: &Spec) -> bool {
+    super::any_upstream(spec).is_some() || routes::with_upstream(spec).next().is_some() || !spec.egress.is_empty()
 }
 
 pub(super) fn auth_fault(auth: &UpstreamAuth) -> Option<&'static str> {

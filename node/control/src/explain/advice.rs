@@ -15,7 +15,11 @@ use octelium_api::{
     Kind, Object, config,
     control::Remedy,
     core::service::{Spec, spec::Mode},
-    long_form::{self, upstream},
+    long_form::{
+        self,
+        routes::Settings,
+        upstream::{self, Endpoints},
+    },
     manifest::assignment::{self, Assignment},
     validate,
 };
@@ -96,6 +100,22 @@ impl<'a> Adviser<'a> {
         format!("{}.http.{assignment}", self.config_path())
     }
 
+    /// What the configuration has from `routes`.
+    fn of_routes(&self) -> Settings<'a> {
+        let index = self.config.and_then(|config| route_index(self.spec, &config.name));
+        index.map(|index| Settings::at(self.spec, &self.spec.routes[index].path)).unwrap_or_default()
+    }
+
+    /// The path of the field that sets this member of the configuration's `timeouts`.
+    pub fn timeout_path(&self, member: &str) -> String {
+        let is_short = self.spec.timeout.is_some() && self.config_path() == "spec.config";
+        match (member, self.of_routes().timeout) {
+            ("responseHead", Some((index, _))) => format!("spec.routes[{index}].timeout"),
+            ("responseHead", None) if is_short => "spec.timeout".to_owned(),
+            _ => self.http(&format!("timeouts.{member}")),
+        }
+    }
+
     pub fn preserves_host(&self) -> bool {
         self.config.and_then(|config| config.headers.as_ref()).is_some_and(|rules| matches!(rules.host, Host::Public))
     }
@@ -143,16 +163,20 @@ impl<'a> Adviser<'a> {
             return urls.iter().map(|one| format!("{}={}", one.path, replace(one.url))).collect();
         }
 
-        let of_route = route_index(self.spec, name).map(|index| (index, upstream::of_route(&self.spec.routes[index])));
-        let (path, urls) = match of_route.filter(|(_, urls)| !urls.is_empty()) {
-            Some((index, urls)) => (format!("spec.routes[{index}].upstream"), urls),
-            None => ("spec.upstream".to_owned(), upstream::of(self.spec)),
+        let (owner, endpoints) = match self.of_routes().mount {
+            Some((index, route)) => (format!("spec.routes[{index}]"), Endpoints::of_route(route)),
+            None => ("spec".to_owned(), Endpoints::of(self.spec)),
         };
-        match urls {
+        let list = |urls: &[String]| json!(urls.iter().map(|url| replace(url)).collect::<Vec<_>>());
+        let mut assignments = match endpoints.urls {
             [] => Vec::new(),
-            [only] => vec![format!("{path}={}", replace(only))],
-            _ => vec![format!("{path}={}", json!(urls.iter().map(|url| replace(url)).collect::<Vec<_>>()))],
+            [only] => vec![format!("{owner}.upstream={}", replace(only))],
+            urls => vec![format!("{owner}.upstream={}", list(urls))],
+        };
+        if !endpoints.standby.is_empty() {
+            assignments.push(format!("{owner}.standby={}", list(endpoints.standby)));
         }
+        assignments
     }
 }
 

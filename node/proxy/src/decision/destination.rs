@@ -12,8 +12,8 @@ use octelium_actors::{
 use octelium_api::{
     Object,
     conditions::{self, Test},
-    core::service::spec::PathRoute,
-    long_form::{routes::is_under, upstream},
+    core::service::{Spec, spec::PathRoute},
+    long_form::routes::{is_under, sends_alike, with_config},
 };
 use octelium_http::{Detail, normalized_name, urls};
 use octelium_plugins::{Plugin, path};
@@ -246,8 +246,13 @@ impl Transfer<'_> {
         let config = config.or_else(|| self.with_context(request, self.session_at(request), choose));
         let config = config.ok_or(Refusal::Elsewhere)?;
 
-        // The configurations of `routes` differ only in upstream and path. Others may choose another site by their headers.
-        let has_mounts = self.path_routes().any(|route| !upstream::of_route(route).is_empty());
+        // The upstream gets only the source's credential and headers, which may stand for another account or site.
+        if self.spec().is_some_and(|spec| !sends_alike(spec, self.exchange.request.path(), request.path())) {
+            return Err(Refusal::Elsewhere);
+        }
+
+        // Apart from those, the configurations of `routes` send alike. Others may choose another site by their headers.
+        let has_mounts = self.spec().is_some_and(|spec| with_config(spec).next().is_some());
         let has_same_settings = Arc::ptr_eq(&config, self.config) || has_mounts && Arc::ptr_eq(route, self.route);
         let has_same_paths = has_same_settings || config.path.is_none() && self.config.path.is_none();
         if !has_same_paths || config.direct.is_some() || servers(&config) != servers(self.config) {
@@ -322,9 +327,12 @@ impl Transfer<'_> {
         rules.fold(public.to_owned(), |path, (rules, _)| path::rewrite(&path, rules).unwrap_or(path))
     }
 
+    fn spec(&self) -> Option<&Spec> {
+        if let Object::Service(it) = &self.route.service.stored().object { it.spec.as_ref() } else { None }
+    }
+
     fn path_routes(&self) -> impl Iterator<Item = &PathRoute> {
-        let spec = if let Object::Service(it) = &self.route.service.stored().object { it.spec.as_ref() } else { None };
-        spec.into_iter().flat_map(|spec| &spec.routes)
+        self.spec().into_iter().flat_map(|spec| &spec.routes)
     }
 
     fn route_of<'r>(&'r self, request: &'r Request) -> &'r Arc<Route> {

@@ -251,7 +251,7 @@ impl Adviser<'_> {
     /// `seconds` is the limit that was exceeded.
     fn wait(&self, text: &str, field: &str, seconds: &str) -> Option<Remedy> {
         let longer = if seconds.parse::<u64>().is_ok_and(|seconds| seconds > 1800) { "24h" } else { "1h" };
-        self.set(text, &[self.http(&format!("timeouts.{field}={longer}"))])
+        self.set(text, &[format!("{}={longer}", self.timeout_path(field))])
     }
 
     fn pass_authorization(&self) -> Option<Remedy> {

@@ -161,11 +161,19 @@ fn essence(route: &Route) -> Option<Spec> {
     if route.llm.is_none() && route.mcp.is_none() && openapi::block(&spec).is_none() {
         spec.upstream.clear();
         spec.upstreams.clear();
+        spec.weights.clear();
+        spec.standby.clear();
+        spec.timeout = None;
         spec.upstream_auth = None;
         spec.egress_overrides.clear();
         for route in &mut spec.routes {
             route.upstream.clear();
             route.upstreams.clear();
+            route.weights.clear();
+            route.standby.clear();
+            route.header = None;
+            route.timeout = None;
+            route.upstream_auth = None;
             route.rate_limit.clear();
         }
         spec.config = None;
