@@ -143,6 +143,29 @@ impl Levels {
         highest(kind.into_iter().chain(self.in_message(&message)))
     }
 
+    /// The fields of this level or a later one that a resource's `spec` sets, once for each time. Paths have no positions.
+    pub fn fields_since(&self, level: Level, object: &Object) -> Vec<String> {
+        let mut found = Vec::new();
+        if let Some(spec) = object.dynamic().get_field_by_name("spec") {
+            self.add_fields_since(level, "spec", &spec, &mut found);
+        }
+        found
+    }
+
+    fn add_fields_since(&self, level: Level, path: &str, value: &Value, found: &mut Vec<String>) {
+        for item in value.as_list().into_iter().flatten() {
+            self.add_fields_since(level, path, item, found);
+        }
+        for (field, inner) in value.as_message().into_iter().flat_map(DynamicMessage::fields) {
+            let path = format!("{path}.{}", field.name());
+            if self.get(field.full_name()) >= Some(level) {
+                found.push(path);
+            } else {
+                self.add_fields_since(level, &path, inner, found);
+            }
+        }
+    }
+
     fn in_message(&self, message: &DynamicMessage) -> Option<Feature> {
         // Earlier programs refuse all requests to a Service with such a plugin.
         let lacks_condition = message.descriptor().name() == "Plugin" && !message.has_field_by_name("condition");

@@ -1,8 +1,9 @@
 //! What reads or rewrites a Service that is stored in the short form.
 
 use octelium_api::{
+    control::ApplyRequest,
     core::{ListServiceOptions, service::spec::Mode},
-    user,
+    level, user,
 };
 use serde_json::{Value, json};
 
@@ -12,12 +13,12 @@ use crate::{
         teams::{Teams, denied, invalid},
     },
     support::{
-        api::by_name,
+        api::{by_name, soon_over},
         cluster::Cluster,
         http::get,
         json::{JsonApi, core},
         llm::with,
-        manifest::{inline, resource, rule},
+        manifest::{inline, read, resource, rule},
     },
 };
 
@@ -105,6 +106,42 @@ async fn an_update_neither_drops_a_short_field_nor_publishes() {
         let refused = response["message"].as_str().and_then(|message| message.split(':').next());
         assert_eq!((refused, read().await == before), (field, field.is_some()), "{update}: {response}");
         assert!(status == 200 || response["code"] == "failed_precondition", "{response}");
+    }
+}
+
+#[tokio::test]
+async fn neither_an_update_nor_an_older_cli_drops_a_price_a_limit_or_a_unit() {
+    let cluster = Cluster::start().await;
+    let may = json!({ "authorization": { "policies": ["octelium-api-full-access"] } });
+    let token = cluster.api.caller_of("admin", may).await;
+    let mut api = JsonApi::connect(&cluster).await;
+
+    let short = json!({ "upstream": URL, "routes": [{ "path": "/a", "allow": {} }] });
+    let priced_route = json!({ "routes": [{ "path": "/a", "allow": {}, "price": "1" }] });
+    let tomorrow = prost_types::Timestamp { seconds: soon_over().seconds + 86_400, nanos: 0 };
+    let key = json!({ "type": "API_KEY", "user": "admin", "expiresAt": tomorrow.to_string() });
+    for (kind, known, new, field) in [
+        ("Service", short.clone(), json!({ "metering": {} }), "spec.metering"),
+        ("Service", short, priced_route, "spec.routes.price"),
+        ("Namespace", json!({}), json!({ "defaults": { "rateLimit": "1/s" } }), "spec.defaults"),
+        ("Credential", key, json!({ "rateLimit": "1/s" }), "spec.rateLimit"),
+        ("Budget", json!({ "every": "DAY", "total": "5" }), json!({ "unit": "REQUESTS" }), "spec.unit"),
+    ] {
+        let name = kind.to_lowercase();
+        cluster.api.apply(&[resource(kind, &name, with(known.clone(), new))]).await;
+        let reduced = resource(kind, &name, known);
+        let expected = format!("{field}: would be removed");
+
+        let (_, response) = api.call(&core(&format!("Update{kind}")), &reduced, &token).await;
+        assert!(response.to_string().contains(&expected), "{response}");
+
+        let changes = read(&reduced.to_string()).unwrap();
+        let mut request = tonic::Request::new(ApplyRequest { changes, ..Default::default() });
+        request.metadata_mut().insert(level::OF_CLIENT, 27.into());
+        let refusal = cluster.api.control().apply(request).await.unwrap_err();
+        assert!(refusal.message().contains(&expected), "{refusal:?}");
+
+        cluster.api.apply(&[reduced]).await;
     }
 }
 
