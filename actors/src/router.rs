@@ -11,6 +11,7 @@ pub mod caller_certificate;
 pub mod compile;
 pub mod configs;
 pub mod cors;
+pub mod defaults;
 mod delivery;
 pub mod deprecation;
 pub mod direct;

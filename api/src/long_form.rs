@@ -9,6 +9,7 @@ mod defaults;
 pub mod egress;
 mod headers;
 pub mod mounts;
+pub mod namespace;
 mod plugins;
 pub mod rate_limit;
 pub mod responses;
@@ -20,10 +21,13 @@ use std::borrow::Cow;
 
 use self::upstream::Endpoints;
 use crate::{
-    allow,
+    a2a, allow,
     core::service::{
         Spec,
-        spec::{Config, Mode, config::Type},
+        spec::{
+            Config, Mode,
+            config::{Type, http::Header},
+        },
     },
     llm, mcp, require,
     source::Generated,
@@ -77,6 +81,16 @@ pub fn mode(spec: &Spec) -> Mode {
 /// Whether a Service in either form is reachable without a tunnel.
 pub fn is_public(spec: &Spec) -> bool {
     spec.is_public || is_short(spec)
+}
+
+/// Whether a Service in either form leads to providers, MCP servers, an agent or a sandbox's hosts. Those get no header unasked.
+pub fn reaches_third_parties(spec: &Spec) -> bool {
+    llm::is_served(spec) || mcp::is_served(spec) || a2a::is_served(spec) || !spec.egress.is_empty()
+}
+
+/// The `header` of a configuration's `http` block.
+pub fn header_of(config: &Config) -> Option<&Header> {
+    if let Type::Http(http) = config.r#type.as_ref()? { http.header.as_ref() } else { None }
 }
 
 /// A Service without its short fields. Its `llm` and `mcp` blocks stay as they are.

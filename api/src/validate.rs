@@ -17,6 +17,7 @@ mod compression;
 mod config;
 mod container;
 mod cors;
+mod defaults;
 mod direct;
 mod endpoints;
 mod ext_proc;
@@ -105,6 +106,9 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 values::attrs("spec.attrs", spec.attrs.as_ref(), &mut report);
                 if let Some(block) = &spec.team {
                     team::check(object.name(), block, &mut report);
+                }
+                if let Some(block) = &spec.defaults {
+                    defaults::check(block, &mut report);
                 }
             }
         }

@@ -119,7 +119,7 @@ fn identity_headers(protected: &Route, long: &Spec) -> BTreeSet<Vec<u8>> {
     names
 }
 
-fn reads_caller(rule: &AddHeader) -> bool {
+pub(super) fn reads_caller(rule: &AddHeader) -> bool {
     let reads = rule.eval.as_ref().map(|expression| expression.reads()).unwrap_or_default();
     reads.user || reads.groups || reads.session || reads.device || reads.claims
 }

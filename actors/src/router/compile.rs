@@ -35,6 +35,7 @@ use super::{
     authentication::Authentication,
     balancing::{Balancing, Named},
     cors::Cors,
+    defaults,
     delivery::{self, endpoints},
     direct,
     header_rules::HeaderRules,
@@ -141,7 +142,9 @@ pub fn route(
     stored: &Arc<Stored>,
 ) -> Option<Route> {
     let Object::Service(service) = &stored.object else { return None };
-    let spec = long_form(service);
+    let namespace = state.by_name(Kind::Namespace, octelium_api::name::split_service(stored.object.name()).1);
+    let service = defaults::applied(service, namespace.map(|namespace| &namespace.object));
+    let spec = long_form(&service);
     let compile = |spec: &Spec| route_with(state, policy_cache, upstreams, namespaces, domain, stored, spec);
 
     let mut route = compile(&spec)?;
@@ -208,6 +211,8 @@ fn route_with(
     let written = service.spec.as_ref().unwrap_or(spec);
     let metering = Metering::compile(written, openapi.as_ref().ok().and_then(Option::as_ref), state, &mut violations);
     violations.extend(llm.as_ref().and_then(|_| Metering::refuse_beside_models(written)));
+    // A Namespace's headers may change what the upstream answers.
+    let cached = defaults::applied(service, namespace.map(|namespace| &namespace.object));
     let mut body = body(spec.config.as_ref().and_then(http_of));
     if llm.as_ref().is_some_and(|llm| llm.is_exclusive) {
         // The Service's own limit was checked before, and the body may have grown by a model's name since.
@@ -256,7 +261,7 @@ fn route_with(
         pre_auth,
         pre_auth_shadows,
         revision: state.index(),
-        cache: cache::Scope::of(service, stored.created_index, state.index())
+        cache: cache::Scope::of(&cached, stored.created_index, state.index())
             .map(|scope| Arc::new(scope.in_team(team.map(|team| team.uid)))),
         config,
         routing,
@@ -443,6 +448,7 @@ fn configs(
 /// A sentence, if it isn't one.
 pub fn generated(
     service: &Service,
+    namespace: Option<&Object>,
     confinement: Option<&Confinement>,
     value: &serde_json::Value,
 ) -> Result<EffectiveConfig, String> {
@@ -528,6 +534,9 @@ pub fn generated(
     }
     let written = long_form::expanded(&written);
     long_form::expand(written.mode(), &mut config);
+    if let Some(header) = defaults::inherited(service, namespace).and_then(|defaults| defaults.header) {
+        long_form::namespace::prepend_header(&mut config, &header);
+    }
     container::resolve(service, &[&parent], &mut config);
     config.name = if name.is_empty() { "generated".into() } else { name };
     let mut violations = Vec::new();

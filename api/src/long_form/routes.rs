@@ -223,7 +223,7 @@ fn config_of(written: &Spec, route: &PathRoute, is_mounted: bool) -> Config {
 
 /// Takes back the default of the short form, which doesn't hold beside a credential.
 fn withhold_authorization(written: &Spec, own: &mut Header) {
-    let shared = http(written).and_then(|http| http.header.as_ref());
+    let shared = written.config.as_ref().and_then(super::header_of);
     let is_chosen = own.authorization_mode != 0 || shared.is_some_and(|header| header.authorization_mode != 0);
     // An anonymous Service passes the header on in either form.
     if !is_chosen && !written.is_anonymous {

@@ -92,3 +92,21 @@ fn a_record_tells_by_its_name_what_a_policy_stood_for() {
         assert_eq!(Source::of_recorded("Service", name), Source::Written);
     }
 }
+
+#[test]
+fn third_parties_get_no_headers_from_a_namespace() {
+    let header = serde_json::json!({ "addRequestHeaders": [{ "key": "X-Internal", "value": "yes" }] });
+    let document = serde_json::json!({ "spec": { "defaults": { "rateLimit": "1/s", "header": header } } });
+    let namespace = manifest::from_json(octelium_api::Kind::Namespace, &document).unwrap();
+
+    for (members, has_header) in [
+        ("upstream: 'h:80'", true),
+        ("upstream: 'h:80', mode: LLM", false),
+        ("upstream: 'h:80', mode: MCP", false),
+        ("upstream: 'h:80', config: {http: {a2a: {}}}", false),
+        ("egress: [a.org]", false),
+    ] {
+        let inherited = long_form::namespace::inherited(&read(members).unwrap(), &namespace).unwrap();
+        assert_eq!((inherited.rate_limit.as_str(), inherited.header.is_some()), ("1/s", has_header), "{members}");
+    }
+}

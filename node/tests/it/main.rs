@@ -42,6 +42,7 @@ mod lua;
 mod mcp;
 mod metrics;
 mod mirrors;
+mod namespace_defaults;
 mod nodes;
 mod oauth2;
 mod octeliumctl;

@@ -159,6 +159,7 @@ fn compile(object: &Object, warnings: &mut Vec<String>, unpriced: &mut Vec<Unpri
     }
     found.extend(login_rules::check(object));
     found.extend(issuer::check(object));
+    found.extend(router::defaults::check(object));
     found.extend(Team::of(object).and_then(|team| Confinement::new(team, "", &[]).err()));
     if let Object::Budget(Budget { spec: Some(spec), .. }) = object {
         found.extend(Amounts::compile(object.name(), spec, 0).err().unwrap_or_default());

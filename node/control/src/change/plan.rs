@@ -14,6 +14,7 @@ mod configs;
 mod counts;
 mod coverage;
 mod credentials;
+mod defaults;
 mod derive;
 mod edition;
 pub mod exchange;

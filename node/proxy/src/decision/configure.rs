@@ -142,7 +142,8 @@ impl GeneratedConfigs {
             return Ok(config.clone());
         }
         let Object::Service(service) = &route.service.stored().object else { return Err("not a Service".into()) };
-        let config = Arc::new(compile::generated(service, route.confinement.as_deref(), value)?);
+        let namespace = route.namespace_subject.as_ref().map(|namespace| &namespace.stored().object);
+        let config = Arc::new(compile::generated(service, namespace, route.confinement.as_deref(), value)?);
         if key.1.len() <= KEPT_BYTES_MAX {
             self.0.borrow_mut().insert(key, config.clone());
         }

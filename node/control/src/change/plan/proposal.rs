@@ -127,6 +127,7 @@ impl Plan {
         let of_documents = self.check_configs(sealing);
         self.checked()?;
         // Only now is each Service known to compile.
+        self.check_defaults();
         self.check_selectors(sealing, &mut of_names);
         self.checked()?;
         self.expect_rollouts(sealing);

@@ -37,7 +37,7 @@ impl Plan {
     }
 
     /// Those of one kind.
-    fn kept_of<'p>(&'p self, kind: Kind, namespace: &'p str) -> impl Iterator<Item = &'p Object> {
+    pub(super) fn kept_of<'p>(&'p self, kind: Kind, namespace: &'p str) -> impl Iterator<Item = &'p Object> {
         self.state.in_namespace(kind, namespace).filter_map(move |it| self.get(kind, it.object.uid()))
     }
 

@@ -4,7 +4,13 @@ use octelium_actors::{
     router::{Scheme, header_rules::Authorization},
     symptom::{Kind, Symptom},
 };
-use octelium_api::{control::Remedy, core::service::spec::Mode, long_form::routes, name, origin::Origin};
+use octelium_api::{
+    control::Remedy,
+    core::service::spec::Mode,
+    long_form::{namespace, routes},
+    name,
+    origin::Origin,
+};
 use serde_json::{Value, json};
 
 use super::{Adviser, elsewhere, is_plain_path};
@@ -153,6 +159,12 @@ impl Adviser<'_> {
     pub fn allow_origin(&self, origin: &str, needs_cookies: bool) -> Vec<Remedy> {
         if Origin::parse(origin).is_none() {
             return Vec::new();
+        }
+        // A block of the Service's own would replace the inherited origins.
+        if self.route.cors.is_some() && !self.route.is_transparent && namespace::own_cors(self.spec).is_none() {
+            let text =
+                format!("If you trust the pages of `{origin}`, allow them in the Namespace's `spec.defaults.cors`.");
+            return Vec::from_iter(elsewhere(&text));
         }
         let block = match self.route.mode {
             Mode::Llm => "llm",
