@@ -176,3 +176,34 @@ async fn a_route_has_its_own_credential_headers_and_timeout() {
     let refusal = format!("{:?}", cluster.api.try_apply(&faulty.to_string()).await.unwrap_err());
     assert!(refusal.contains("spec.routes[0].header.addRequestHeaders[0].eval"), "{refusal}");
 }
+
+#[tokio::test]
+async fn an_edit_warns_of_what_it_changes_for_the_upstream_unasked() {
+    const URL: &str = "http://127.0.0.1:9";
+    let cluster = Cluster::start().await;
+    cluster.api.apply(&[secret("token", "dummy-token")]).await;
+
+    let short = json!({ "upstream": URL });
+    let long = |header: Value| json!({ "mode": "HTTP", "isPublic": true, "config": { "upstream": { "url": URL }, "header": header } });
+    let with_auth = |auth: Value| json!({ "upstream": URL, "upstreamAuth": auth });
+    let with_route = |route: Value| json!({ "upstream": URL, "routes": [route] });
+    let bearer = json!({ "fromSecret": "token" });
+    let own_upstream = with_route(json!({ "path": "/a", "upstream": "http://127.0.0.1:10", "upstreamAuth": bearer }));
+
+    let loses_authorization = "header.authorizationMode: the upstream no longer gets";
+    let cases: [(&Value, Value, &[&str]); 7] = [
+        (&short, long(json!({})), &[loses_authorization, "header.forwardedMode: the upstream no longer gets"]),
+        (&short, long(json!({ "authorizationMode": "PASS", "forwardedMode": "DROP" })), &[]),
+        (&long(json!({ "forwardedMode": "SET" })), short.clone(), &["header.authorizationMode: the upstream now gets"]),
+        (&short, json!({ "upstream": [URL, "http://127.0.0.1:10"], "weights": [95, 5] }), &[]),
+        (&short, with_auth(bearer.clone()), &[]),
+        (&short, with_auth(json!({ "fromSecret": "token", "header": "X-Key" })), &[loses_authorization]),
+        (&own_upstream, with_route(json!({ "path": "/a", "upstreamAuth": bearer })), &["upstream of the Service"]),
+    ];
+    for (before, after, expected) in cases {
+        cluster.api.apply(&[for_ann("shop", before.clone())]).await;
+        let warnings = cluster.api.apply(&[for_ann("shop", after.clone())]).await.results.remove(0).warnings;
+        let has_all = expected.iter().all(|part| warnings.iter().any(|warning| warning.contains(part)));
+        assert!(has_all && warnings.len() == expected.len(), "{after}: {warnings:#?}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Warns of what reads as a restriction but admits callers, or restricts nothing. Each trap is named once, by the change that makes it.
 
 mod caches;
+mod forwarding;
 pub(super) mod marks;
 mod paths;
 
@@ -39,7 +40,11 @@ impl Plan {
     pub(super) fn warn_of_traps(&self, warnings: &mut Warnings) {
         let mut policies = HashMap::new();
         for put in self.written_documents() {
-            let new = self.new_traps(put.old(), &put.object);
+            let mut new = self.new_traps(put.old(), &put.object);
+            if let Some((before, after)) = put.old().and_then(rules::service_spec).zip(rules::service_spec(&put.object))
+            {
+                new.extend(forwarding::side_effects(before, after));
+            }
             if !new.is_empty() {
                 warnings.entry(put.id()).or_default().extend(new);
             }
