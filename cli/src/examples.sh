@@ -28,6 +28,10 @@ octeliumctl create service cart --upstream http://localhost:8000 --upstream http
 octeliumctl create service code --egress github --secret-file token.txt --allow-everyone
 octeliumctl create service packages --egress npm,pip,cargo,go --allow-everyone
 octeliumctl create route /admin --service site --allow-group ops
+# A canary that gets 5 % of the requests, a standby, and a price for each request
+octeliumctl create service geo --upstream http://localhost:8000=95 --upstream http://localhost:8001=5 --standby http://localhost:3000 --price 0.002 --allow-everyone
+# A path that is going away
+octeliumctl create route /v1 --service geo --deprecated 2027-01-31 --sunset 2027-07-31
 # An A2A agent
 octeliumctl create service travel --a2a --upstream http://localhost:9999 --allow-group developers
 # MCP servers

@@ -224,10 +224,13 @@ impl Draft {
         let is_kept = self.noun.kind == Kind::Service && !self.input.changes("secret");
         let Some(secret) = self.wanted("secret").pop().filter(|_| is_kept) else { return };
 
-        let before = self.get(field).unwrap_or_default();
-        let mut origins = self.input.list(field.name).iter().map(|url| upstream::split(url).0);
-        if let Some(new) = origins.find(|origin| before.iter().all(|url| upstream::split(url).0 != *origin)) {
-            self.warn(field.name, format!("the Secret `{secret}` now goes to `{new}`"));
+        // A weight may follow the port.
+        let origin = |url: &String| upstream::split(url).0.split('=').next().unwrap_or_default().to_owned();
+        for field in [field].into_iter().chain(self.noun.field("standby")) {
+            let before: Vec<_> = self.get(field).unwrap_or_default().iter().map(origin).collect();
+            if let Some(new) = self.input.list(field.name).iter().map(origin).find(|new| !before.contains(new)) {
+                self.warn(field.name, format!("the Secret `{secret}` now goes to `{new}`"));
+            }
         }
     }
 
@@ -288,9 +291,18 @@ impl Draft {
     fn data_name(&self, field: &Field, is_in_team: bool) -> String {
         let resource = self.resource_name();
         let resource = resource.strip_suffix(".default").unwrap_or(resource);
-        let stem = if self.noun.is_part() { format!("{}-{resource}", self.name) } else { resource.to_owned() };
+        let stem = if self.noun.is_part() { format!("{}-{resource}", self.part_label()) } else { resource.to_owned() };
         let derived = if is_in_team { Derived::of(&stem) } else { Derived::new(&stem) };
         derived.with(field.suffix)
+    }
+
+    /// A part's name as it can stand in that of a resource. A route's is its path.
+    fn part_label(&self) -> String {
+        if !self.name.starts_with('/') {
+            return self.name.clone();
+        }
+        let words = self.name.split(|sign: char| !sign.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        Vec::from_iter(["route"].into_iter().chain(words)).join("-").to_ascii_lowercase()
     }
 
     fn namespace(&self) -> Option<&str> {

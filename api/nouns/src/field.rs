@@ -247,6 +247,21 @@ pub(crate) fn write(draft: &mut Draft, field: &Field, values: &[String]) -> Resu
     Ok(())
 }
 
+/// Reads a flag that stands for a block, which may be empty.
+pub(crate) fn read_block(draft: &Draft, field: &Field) -> Option<Vec<String>> {
+    Some(json::texts(&json!(draft.at(field.path).is_object())))
+}
+
+/// Writes such a flag. A block that is there keeps its settings.
+pub(crate) fn write_block(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    if values.is_empty() {
+        draft.put(field.path, Value::Null);
+    } else if draft.at(field.path).is_null() {
+        draft.put(field.path, json!({}));
+    }
+    Ok(())
+}
+
 pub(crate) fn write_lowercase(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
     write(draft, field, &Vec::from_iter(values.iter().map(|value| value.to_lowercase())))
 }

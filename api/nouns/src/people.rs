@@ -4,7 +4,7 @@ use octelium_api::Kind;
 use serde_json::{Value, json};
 
 use crate::{
-    Draft, Error, Field, Noun, Type, budget,
+    Draft, Error, Field, Noun, Type, budget, defaults,
     field::{self, DESCRIPTION, POLICIES},
     json,
 };
@@ -14,7 +14,8 @@ pub static USER: Noun = Noun { start: start_user, ..Noun::new("user", "User", Ki
 /// A set of Users, each of whom names it.
 pub static GROUP: Noun = Noun::new("group", "Group", Kind::Group, &[&[POLICIES, DESCRIPTION]]);
 /// A Namespace that is no team's.
-pub static NAMESPACE: Noun = Noun::new("namespace", "Namespace", Kind::Namespace, &[&[DESCRIPTION]]);
+pub static NAMESPACE: Noun =
+    Noun::new("namespace", "Namespace", Kind::Namespace, &[&defaults::FIELDS, &defaults::HEADERS, &[DESCRIPTION]]);
 /// A Namespace whose owners manage its resources.
 pub static TEAM: Noun =
     Noun { start: start_team, needs: budget::needs, ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM]) };

@@ -3,7 +3,7 @@
 use octelium_api::Kind;
 use serde_json::{Value, json};
 
-use crate::{Draft, Error, Field, Noun, Part, allow, json, service};
+use crate::{Draft, Error, Field, Noun, Part, allow, endpoints, headers, json, pricing, service, upstream_auth};
 
 const LIST: &str = "spec.routes";
 
@@ -12,17 +12,31 @@ pub static ROUTE: Noun = Noun {
     part: Some(Part { list: |_| LIST.to_owned(), name: path, removed }),
     start,
     finish,
-    ..Noun::new("route", "route", Kind::Service, &[&[UPSTREAM], &allow::OF_PART, &OPTIONS])
+    ..Noun::new(
+        "route",
+        "route",
+        Kind::Service,
+        &[
+            &[UPSTREAM],
+            &allow::OF_PART,
+            &OPTIONS,
+            &upstream_auth::FIELDS,
+            &endpoints::OF_ROUTE,
+            &HEADERS,
+            &pricing::OF_ROUTE,
+        ],
+    )
 };
 
 const UPSTREAM: Field = Field::new(
     "upstream",
     "Upstream",
     "URL",
-    "Where its requests go. A path in the URL, even `/`, replaces the prefix. Default: the Service's upstream",
+    "Where its requests go. A path in the URL, even `/`, replaces the prefix. Several may have weights, as in `URL=95`. Default: the Service's upstream",
 )
 .at("upstream")
 .repeated()
+.reads(|draft, _| Some(endpoints::read(draft.at(""))))
 .writes(write_upstream);
 
 const OPTIONS: [Field; 3] = [
@@ -30,12 +44,19 @@ const OPTIONS: [Field; 3] = [
     Field::flag(
         "with-secret",
         "Credential without log-in",
-        "Send the Service's credential to the upstream, though callers don't log in",
+        "Send the upstream its credential, though callers don't log in",
     )
     .at("withUpstreamAuth")
     .rare(),
     service::RATE_LIMIT.at("rateLimit"),
 ];
+
+const HEADERS: [Field; 4] = headers::fields([
+    "header.addRequestHeaders",
+    "header.removeRequestHeaders",
+    "header.addResponseHeaders",
+    "header.removeResponseHeaders",
+]);
 
 fn path(route: &Value) -> String {
     json::text(&route["path"]).to_owned()
@@ -48,11 +69,14 @@ fn start(draft: &mut Draft) -> Result<(), Error> {
 }
 
 fn write_upstream(draft: &mut Draft, field: &Field, urls: &[String]) -> Result<(), Error> {
-    if urls.is_empty() && !draft.at(field.path).is_null() && !draft.wanted("anonymous").is_empty() {
+    let is_removed = urls.is_empty() && !draft.at(field.path).is_null();
+    if is_removed && !draft.wanted("anonymous").is_empty() {
         draft.lift(field.name, format!("without its own upstream, `{}` lets anybody reach the Service's", draft.name));
     }
-    draft.put(field.path, service::upstream(urls));
-    Ok(())
+    if is_removed && !draft.input.changes("secret") && !draft.wanted("secret").is_empty() {
+        draft.lift(field.name, format!("without its own upstream, `{}` sends its credential to another", draft.name));
+    }
+    endpoints::write_own(draft, field, urls)
 }
 
 fn finish(draft: &mut Draft) -> Result<(), Error> {
@@ -60,6 +84,7 @@ fn finish(draft: &mut Draft) -> Result<(), Error> {
         draft.put("withUpstreamAuth", Value::Null);
     }
     allow::finish_part(draft);
+    upstream_auth::finish(draft)?;
 
     // The server refuses a route that changes nothing.
     let route = draft.at("").clone();
@@ -110,7 +135,7 @@ fn entry<'r>(routes: &'r mut Vec<Value>, path: &str) -> &'r mut Value {
 pub fn read_all(draft: &Draft, _: &Field) -> Option<Vec<String>> {
     let mut all = Vec::new();
     for route in draft.items(LIST) {
-        all.extend(json::texts(&route["upstream"]).iter().map(|url| format!("{}={url}", path(route))));
+        all.extend(endpoints::read(route).iter().map(|url| format!("{}={url}", path(route))));
     }
     service::is_http(draft).then_some(all)
 }
@@ -122,7 +147,7 @@ pub fn write_all(draft: &mut Draft, field: &Field, values: &[String]) -> Result<
 
     for (path, _) in &pairs {
         let urls: Vec<_> = pairs.iter().filter(|(other, _)| other == path).map(|(_, url)| (*url).to_owned()).collect();
-        entry(&mut routes, path)["upstream"] = service::upstream(&urls);
+        endpoints::write(entry(&mut routes, path), field, &urls)?;
     }
     draft.put(LIST, routes.into());
     gone.iter().try_for_each(|route| removed(draft, route))

@@ -8,9 +8,9 @@ use octelium_api::{
 use serde_json::{Value, json};
 
 use crate::{
-    Draft, Error, Field, Noun, Type, a2a, allow, egress,
+    Draft, Error, Field, Noun, Type, a2a, allow, egress, endpoints,
     field::{self, DESCRIPTION, POLICIES},
-    json, route, server, upstream_auth,
+    json, pricing, route, server, upstream_auth,
 };
 
 const LONG_URL: &str = "spec.config.upstream.url";
@@ -23,7 +23,16 @@ pub static SERVICE: Noun = Noun {
         "service",
         "Service",
         Kind::Service,
-        &[&DESTINATION, &a2a::FIELDS, &egress::FIELDS, &allow::OF_SERVICE, &upstream_auth::FIELDS, &OPTIONS],
+        &[
+            &DESTINATION,
+            &a2a::FIELDS,
+            &egress::FIELDS,
+            &allow::OF_SERVICE,
+            &upstream_auth::FIELDS,
+            &OPTIONS,
+            &endpoints::OF_SERVICE,
+            &pricing::OF_SERVICE,
+        ],
     )
 };
 
@@ -32,7 +41,7 @@ const DESTINATION: [Field; 6] = [
         "upstream",
         "Upstream",
         "URL",
-        "Where requests go, unless a route has its own upstream. The URL may have a path, and several take turns",
+        "Where requests go, unless a route has its own upstream. The URL may have a path. Several take turns, or share the requests by weights, as in `URL=95`",
     )
     .at("spec.upstream")
     .repeated()
@@ -145,27 +154,34 @@ pub fn has_upstream(draft: &Draft) -> bool {
     !draft.at("spec.upstream").is_null() || !draft.at("spec.config.upstream").is_null()
 }
 
+/// Whether `spec.config.upstream` says where requests go. It may also have only settings for a short `upstream`.
+pub fn has_long_upstream(draft: &Draft) -> bool {
+    let long = draft.at("spec.config.upstream");
+    ["url", "loadbalance", "container", "kubernetesService"].iter().any(|member| !long[*member].is_null())
+}
+
 /// One URL stays a text, which older nodes can read.
 pub fn upstream(urls: &[String]) -> Value {
     if let [url] = urls { json!(url) } else { json!(urls) }
 }
 
-fn read_upstream(draft: &Draft, field: &Field) -> Option<Vec<String>> {
-    match draft.at("spec.config.upstream") {
-        _ if has_only_parts(draft) => None,
-        long if long.is_null() || json::has_only(long, &["user"]) => field::read(draft, field),
-        long => long["url"].as_str().map(|url| vec![url.to_owned()]),
+fn read_upstream(draft: &Draft, _: &Field) -> Option<Vec<String>> {
+    if has_long_upstream(draft) {
+        return draft.at(LONG_URL).as_str().map(|url| vec![url.to_owned()]);
     }
+    (!has_only_parts(draft)).then(|| endpoints::read(draft.at("spec")))
 }
 
 fn write_upstream(draft: &mut Draft, field: &Field, urls: &[String]) -> Result<(), Error> {
-    let is_long = !draft.at(LONG_URL).is_null();
-    if is_long && urls.len() > 1 {
+    if draft.at(LONG_URL).is_null() {
+        return endpoints::write_own(draft, field, urls);
+    }
+    if urls.len() > 1 {
         return Err(
             field.invalid("this Service has the long form, where several URLs need `spec.config.upstream.loadbalance`")
         );
     }
-    draft.put(if is_long { LONG_URL } else { field.path }, upstream(urls));
+    draft.put(LONG_URL, upstream(urls));
     Ok(())
 }
 

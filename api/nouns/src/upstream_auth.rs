@@ -1,11 +1,12 @@
-//! The credential that the gateway sends to the upstream of a Service, or to an MCP server.
+//! The credential that the gateway sends to the upstream of a Service or route, or to an MCP server.
 
 use octelium_api::Kind;
 use serde_json::{Value, json};
 
-use crate::{Draft, Error, Field, json, server, service};
+use crate::{Draft, Error, Field, ROUTE, json, server, service};
 
 const SHORT: &str = "spec.upstreamAuth";
+const OF_ROUTE: &str = "upstreamAuth";
 const NAMES: [&str; 3] = ["secret", "secret-header", "secret-user"];
 
 pub const FIELDS: [Field; 3] = [
@@ -44,6 +45,9 @@ pub const FIELDS: [Field; 3] = [
 
 /// A credential that is written in the long form stays there.
 pub fn path(draft: &Draft) -> String {
+    if *draft.noun == ROUTE {
+        return OF_ROUTE.to_owned();
+    }
     let block = service::block(&draft.manifest);
     if draft.noun.is_part() {
         return format!("{}.{block}.auth", server::config_path(draft, &draft.name));
@@ -57,6 +61,7 @@ fn read(draft: &Draft, field: &Field) -> Option<Vec<String>> {
     let auth = draft.at(&path);
     let is_known = path == SHORT || auth.is_null() || json::has_only(auth, &["bearer", "custom", "basic"]);
     let applies = match draft.noun.is_part() {
+        _ if path == OF_ROUTE => true,
         true => server::has_config(draft) && (is_known || auth["userToken"].is_object()),
         false => is_known && !(auth.is_null() && service::has_only_parts(draft)),
     };
@@ -86,11 +91,12 @@ pub fn finish(draft: &mut Draft) -> Result<(), Error> {
         return Ok(());
     };
 
+    let is_short = path == SHORT || path == OF_ROUTE;
     let source = json!({ "fromSecret": secret });
     let auth = match (header.filter(|_| !draft.input.has("secret-user")), username) {
-        (Some(header), _) if path == SHORT => json!({ "fromSecret": secret, "header": header }),
-        (_, Some(username)) if path == SHORT => json!({ "fromSecret": secret, "username": username }),
-        _ if path == SHORT => source,
+        (Some(header), _) if is_short => json!({ "fromSecret": secret, "header": header }),
+        (_, Some(username)) if is_short => json!({ "fromSecret": secret, "username": username }),
+        _ if is_short => source,
         (Some(header), _) => json!({ "custom": { "header": header, "value": source } }),
         (_, Some(username)) => json!({ "basic": { "username": username, "password": source } }),
         _ => json!({ "bearer": source }),

@@ -36,7 +36,7 @@ const HELP: [Help; 16] = [
     },
     Help {
         noun: "route",
-        about: "Give a path of a Service its own upstream, callers or rate limit",
+        about: "Give a path of a Service its own upstream, callers, limits, headers or price",
         name: "The path, such as /admin. It covers all that is under it",
         after: "With any of the --allow flags, only those callers may use the route. Otherwise the Service's callers may.",
     },
@@ -107,7 +107,12 @@ const HELP: [Help; 16] = [
         after: "A Policy applies where it is attached, for example by --policy of `octeliumctl create service`. To let a Group \
                 call a Service, you need none: use --allow-group there.",
     },
-    Help { noun: "namespace", about: "Create a Namespace", name: "The name of the Namespace", after: "" },
+    Help {
+        noun: "namespace",
+        about: "Create a Namespace",
+        name: "The name of the Namespace",
+        after: "Its rate limit, CORS and headers are defaults for its Services. Those for models, MCP, A2A and sandboxes get no headers.",
+    },
     Help {
         noun: "notifier",
         about: "Send notifications to Slack or another webhook",

@@ -80,8 +80,11 @@ impl Edit {
         let Self { field, values, addresses, .. } = self;
         let part =
             |item: &str| item.split('=').next().filter(|_| matches!(field.r#type, Type::Parts(_))).map(str::to_owned);
+        // An item like `URL=95` is also removed by its name alone.
+        let has_pairs = field.value_name.contains('=') || field.name == "upstream";
         let is_meant = |item: &String, value: &String| {
             item == value
+                || has_pairs && item.strip_prefix(value.as_str()).is_some_and(|rest| rest.starts_with('='))
                 || part(item).as_ref() == Some(value)
                 || addresses.iter().any(|(user, address)| user == value && address.eq_ignore_ascii_case(item))
         };

@@ -15,12 +15,26 @@ const CASES: &[(&str, &str, &str)] = &[
         "upstream=http://b,http://c route=/x=http://b,/x=http://c open-route=/hook web=true mcp=true a2a=true \
       secret=token rate-limit=1/second policy=p hostname=a.test openapi=doc mark=a,b",
     ),
+    (
+        "service",
+        "upstream=http://a",
+        "upstream=http://b=95,http://c=5 route=/x=http://b/v1=1,/x=http://c/v1=2 standby=http://s circuit-breaker=true \
+      timeout=30s price=0.002 metered=true group-rate-limit=pro=100/second,free=1/second",
+    ),
     ("service", "upstream=http://a secret=token", "secret-header=X-Key secret-user=ann"),
     ("service", "upstream=http://a openapi=doc", "public-docs=true"),
     ("service", "upstream=http://a a2a=true", "a2a-endpoint=/rpc a2a-card=/card.json"),
     ("service", "mcp-server=aa=http://a", "mcp-server=aa=http://b,bb=http://c"),
     ("service", "egress=pip", "egress=pip,github,npm,cargo,go,a.test writable=true approve-writes=true"),
     ("route", "upstream=http://a", "upstream=http://b anonymous=true with-secret=true rate-limit=1/second"),
+    (
+        "route",
+        "upstream=http://a",
+        "upstream=http://b=0,http://c=1 standby=http://s timeout=500ms secret=token price=0.01 deprecated=2027-01-31 \
+      request-header=X-A=b=c remove-request-header=X-B response-header=X-C=d remove-response-header=X-D,X-E",
+    ),
+    ("route", "secret=token", "secret-header=X-Key secret-user=ann"),
+    ("route", "deprecated=2027-01-31", "sunset=2027-07-31 deprecation-link=https://a.test"),
     ("server", "url=http://a", "url=http://b secret=token personal=true tool=a,b* forward-header=x-a"),
     ("server", "url=http://a secret=token", "secret-header=X-Key secret-user=ann"),
     (
@@ -72,7 +86,12 @@ const CASES: &[(&str, &str, &str)] = &[
         "entra=22222222-2222-2222-2222-222222222222 email-domain=a.test",
     ),
     ("policy", "allow=a", "allow=a,b deny=c"),
-    ("namespace", "", ""),
+    (
+        "namespace",
+        "",
+        "rate-limit=1/second cors-origin=https://a.test cors-credentials=true request-header=X-A=b \
+      remove-request-header=X-B response-header=X-C=d remove-response-header=X-D",
+    ),
     (
         "credential",
         "user=a type=auth-token session-type=client",
@@ -223,6 +242,26 @@ fn targets_keep_their_settings_when_they_change_places() {
         manifest::to_json(outcome.unwrap().own())["spec"],
         manifest::to_json(&with(json!([second, first]))[0])["spec"]
     );
+}
+
+#[test]
+fn the_end_of_a_path_is_a_weight_only_where_it_can_be_nothing_else() {
+    let plain = json!({ "upstream": "http://a" });
+    let weighted = json!({ "upstream": ["http://a/v1", "http://b/v1"], "weights": [9, 1] });
+    for (before, words, expected) in [
+        (&plain, "upstream=http://a/tenant=5", json!({ "upstream": "http://a/tenant=5" })),
+        (&plain, "upstream=http://a/t=5,http://b/t=5", json!({ "upstream": ["http://a/t=5", "http://b/t=5"] })),
+        (&plain, "upstream=a:80=5,b:80=5", json!({ "upstream": ["a:80", "b:80"], "weights": [5, 5] })),
+        (&plain, "upstream=http://a/v1=9,http://b/v1=1", weighted.clone()),
+        (&weighted, "upstream=http://a/v1=9", json!({ "upstream": "http://a/v1" })),
+        (&weighted, "upstream=http://a/v1,http://b/v1", json!({ "upstream": ["http://a/v1", "http://b/v1"] })),
+    ] {
+        let outcome = open(&octelium_nouns::SERVICE, &[service(before.clone())]).write(&input(words)).unwrap();
+        assert_eq!(manifest::to_json(outcome.own())["spec"], expected, "{words}");
+    }
+
+    let mixed = open(&octelium_nouns::SERVICE, &[service(plain)]).write(&input("upstream=http://a,http://b=5"));
+    assert!(mixed.unwrap_err().message.contains("has no weight"));
 }
 
 #[test]
