@@ -48,6 +48,7 @@ pub mod revision;
 pub mod route;
 pub mod scope;
 pub mod selector;
+pub mod settings;
 pub mod source;
 pub mod status;
 pub mod subrequests;

@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, time::SystemTime};
 use octelium_api::{
     Kind, Object,
     control::{AccessHolder, ListAccessRequest},
+    core::Service,
     manifest,
     meta::CommonListOptions,
+    name, settings,
 };
 
 use super::get::{form::Form, members, noun::Noun};
@@ -89,6 +91,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     }
 
     let mut texts = Vec::new();
+    let mut namespaces = BTreeMap::new();
     for object in &objects {
         let people = match object.kind() {
             Kind::Group => members::summary(cluster, object.name()).await,
@@ -96,10 +99,27 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
             Kind::Service if objects.len() == 1 => admitted(cluster, object.name()).await,
             _ => String::new(),
         };
-        texts.push(text(object, people, &site, SystemTime::now()));
+        let settings = Box::pin(settings_of(cluster, object, &mut namespaces)).await;
+        texts.push(text(object, people, settings, &site, SystemTime::now()));
     }
     output::result(&plain(&texts.join("\n")))?;
     failures.finish("the output is incomplete")
+}
+
+/// A Service's limits and headers, with those of its Namespace if the caller may read that. Each Namespace is read once.
+async fn settings_of(
+    cluster: &mut Cluster,
+    object: &Object,
+    namespaces: &mut BTreeMap<String, Option<Object>>,
+) -> Vec<(&'static str, String)> {
+    let Object::Service(Service { spec: Some(spec), .. }) = object else { return Vec::new() };
+    let (_, owner) = name::split_service(object.name());
+    // The Namespace `default` can't be changed, so it has no defaults.
+    if owner != name::DEFAULT_NAMESPACE && !namespaces.contains_key(owner) {
+        let found = keys::visible(cluster, Kind::Namespace, owner).await;
+        namespaces.insert(owner.to_owned(), found.ok().flatten());
+    }
+    settings::of_service(spec, namespaces.get(owner).and_then(Option::as_ref))
 }
 
 /// Who can call a Service, also by a grant, a share or a Policy. Empty if the caller may not review that.
@@ -125,7 +145,13 @@ fn with_way(AccessHolder { name, grants, .. }: &AccessHolder) -> String {
 
 /// The columns of `get -o wide` and the metadata, one on each line, followed by `spec` and `status` as YAML. `people` are a Group's
 /// members, or whom a Service admits.
-fn text(object: &Object, people: String, site: &Site, now: SystemTime) -> String {
+fn text(
+    object: &Object,
+    people: String,
+    settings: Vec<(&'static str, String)>,
+    site: &Site,
+    now: SystemTime,
+) -> String {
     let metadata = object.metadata().cloned().unwrap_or_default();
     let mut fields: Vec<_> =
         columns::of(object.kind(), true).into_iter().zip(columns::cells(object, true, site, now)).collect();
@@ -135,6 +161,7 @@ fn text(object: &Object, people: String, site: &Site, now: SystemTime) -> String
         Some(place) => fields.insert(place + 1, ("Admitted", people)),
         None => fields.push(("Members", people)),
     }
+    fields.extend(settings);
     fields.extend([
         ("Annotations", pairs(&metadata.annotations)),
         ("Tags", metadata.tags.join(",")),

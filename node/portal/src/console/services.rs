@@ -17,7 +17,7 @@ use octelium_api::{
     llm::providers,
     long_form,
     meta::GetOptions,
-    name, portable, route,
+    name, portable, route, settings,
 };
 
 use self::rules::Rules;
@@ -35,6 +35,7 @@ use crate::words;
 
 const PATHS_BYTES_MAX: usize = 80;
 const MANIFEST_BYTES_MAX: usize = 48 << 10;
+const SETTING_BYTES_MAX: usize = 1000;
 const UPSTREAMS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -87,6 +88,8 @@ struct Detail {
     closed: Option<Prose>,
     /// The name of a configuration, and where it sends requests.
     upstreams: Vec<(String, String)>,
+    /// Its limits, prices and headers, each with its label.
+    settings: Vec<(&'static str, String)>,
     links: Vec<(&'static str, String)>,
     parts: Html,
     charts: Html,
@@ -151,6 +154,13 @@ async fn detail(console: &Console, name: String) -> Outcome {
     if may_update && !is_built_in(name) && forms::parts::is_application(&object) {
         links.push(("Check", "/console/check-service", vec![("name", name)]));
     }
+    let namespace = match name::split_service(name).1 {
+        // It can't be changed, so it has no defaults.
+        name::DEFAULT_NAMESPACE => None,
+        namespace => Box::pin(console.find(Kind::Namespace, namespace)).await,
+    };
+    let settings = settings::of_service(&spec, namespace.as_ref());
+
     let owner = Owner::of(&object);
     let page = Detail {
         about: About::of(console, &service, 2000),
@@ -158,6 +168,7 @@ async fn detail(console: &Console, name: String) -> Outcome {
         problems: health.iter().flat_map(|health| &health.problems).take(8).map(|it| text::sentence(it)).collect(),
         closed: spec.route.as_ref().filter(|route| !route.error.is_empty()).map(|route| text::sentence(&route.error)),
         upstreams: upstreams(&service, &spec),
+        settings: settings.into_iter().map(|(label, value)| (label, text::cut(&value, SETTING_BYTES_MAX))).collect(),
         links: links.into_iter().map(|(label, path, parameters)| (label, url(path, &parameters))).collect(),
         parts: forms::parts::tables::of_service(console, &object, may_update && owner.is_none()),
         charts,

@@ -15,7 +15,7 @@ use octelium_api::{
         },
     },
     llm::providers,
-    long_form,
+    long_form, settings,
 };
 use octelium_nouns::{Draft, GUARD, Noun, RATE_LIMIT, Type};
 
@@ -207,8 +207,7 @@ impl Rows<'_> {
     }
 
     fn route(&self, route: &PathRoute) -> Row {
-        let mut details = long_form::upstream::of_route(route).to_vec();
-        details.extend((!route.rate_limit.is_empty()).then(|| format!("at most {}", route.rate_limit)));
+        let details = settings::of_route(route);
         Row { is_anonymous: route.is_anonymous, ..self.row(&route.path, &details.join(", "), route.allow.as_ref()) }
     }
 
