@@ -176,6 +176,8 @@ pub enum Token {
         lease: u64,
         /// The log time of its grant.
         given_at: u64,
+        /// How many of its tokens had been reported as spent.
+        reported: u32,
     },
     /// This node's part of a strict limit.
     Part {
@@ -269,7 +271,11 @@ impl Limiter {
     /// Gives back the token of a request that was refused after all. Those of [`local::LocalLimits`] are ignored.
     pub fn refund(&self, id: CounterId, token: Token) {
         match token {
-            Token::Leased { lease, given_at } => self.counters.refund(id, lease, given_at),
+            Token::Leased { lease, given_at, reported } => {
+                if !self.counters.put_back(id, lease, reported) {
+                    self.counters.refund(id, lease, given_at);
+                }
+            }
             Token::Part { at } => self.counters.parts.refund(id, at),
             Token::Local { .. } | Token::Smooth { .. } => {}
         }

@@ -19,37 +19,86 @@ pub struct LocalLease {
     pub granted: u32,
     /// The log time of its grant.
     pub(super) given_at: u64,
-    left: AtomicU32,
-    /// How many of them were reported as spent. Only the holder of leases reads and writes this.
-    reported: AtomicU32,
+    /// Its [`Tokens`], in one word, so that none is put back while a report counts it.
+    tokens: AtomicU64,
+}
+
+/// What has become of a lease's tokens.
+#[derive(Clone, Copy)]
+struct Tokens {
+    left: u32,
+    /// How many were reported as spent.
+    reported: u32,
+}
+
+impl Tokens {
+    /// Those of a lease that has ended. Its last report counts all that were taken.
+    const STOPPED: Self = Self { left: 0, reported: u32::MAX };
+
+    fn pack(self) -> u64 {
+        (u64::from(self.reported) << 32) | u64::from(self.left)
+    }
+
+    fn unpack(word: u64) -> Self {
+        Self { left: word as u32, reported: (word >> 32) as u32 }
+    }
 }
 
 impl LocalLease {
     /// A fresh lease.
     pub fn new(id: u64, until: u64, granted: u32) -> Self {
-        Self { id, until, granted, given_at: 0, left: AtomicU32::new(granted), reported: AtomicU32::new(0) }
+        Self { id, until, granted, given_at: 0, tokens: AtomicU64::new(Tokens { left: granted, reported: 0 }.pack()) }
+    }
+
+    fn tokens(&self) -> Tokens {
+        Tokens::unpack(self.tokens.load(SeqCst))
+    }
+
+    /// Returns the tokens as they were, unless `change` leaves them alone.
+    #[inline]
+    fn update(&self, change: impl Fn(Tokens) -> Option<Tokens>) -> Option<Tokens> {
+        let before = self.tokens.fetch_update(SeqCst, SeqCst, |word| change(Tokens::unpack(word)).map(Tokens::pack));
+        before.ok().map(Tokens::unpack)
     }
 
     /// Takes one token. The request counts as admitted at `now`, which is before `until` and before any [`Self::stop`]. That holds however
     /// long the thread has been suspended since, so a token that is taken always admits its request.
-    fn take(&self, now: u64) -> bool {
-        now < self.until && self.left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok()
+    fn take(&self, now: u64) -> Option<Token> {
+        if now >= self.until {
+            return None;
+        }
+        let before = self.update(|tokens| Some(Tokens { left: tokens.left.checked_sub(1)?, ..tokens }))?;
+        Some(Token::Leased { lease: self.id, given_at: self.given_at, reported: before.reported })
+    }
+
+    /// Undoes a take, unless a report has counted it since. The token would then return a window after that report, however late it
+    /// is spent again.
+    pub(super) fn put_back(&self, reported: u32) -> bool {
+        self.update(|tokens| (tokens.reported == reported).then(|| Tokens { left: tokens.left + 1, reported }))
+            .is_some()
     }
 
     /// Ends the lease: later requests find it empty. Returns how many tokens were spent.
     pub fn stop(&self) -> u32 {
-        self.granted - self.left.swap(0, SeqCst)
+        self.granted - Tokens::unpack(self.tokens.swap(Tokens::STOPPED.pack(), SeqCst)).left
     }
 
     /// Tokens that are spent.
     pub fn spent(&self) -> u32 {
-        self.granted - self.left.load(SeqCst)
+        self.granted - self.tokens().left
+    }
+
+    /// The tokens that were spent at the last [`Self::news`].
+    pub(super) fn reported(&self) -> u32 {
+        self.tokens().reported
     }
 
     /// The tokens that are spent, if there are more of them than at the last call.
     pub(super) fn news(&self) -> Option<u32> {
-        let spent = self.spent();
-        (self.reported.swap(spent, Relaxed) < spent).then_some(spent)
+        let spent = |tokens: Tokens| self.granted - tokens.left;
+        let report =
+            |tokens: Tokens| (tokens.reported < spent(tokens)).then(|| Tokens { reported: spent(tokens), ..tokens });
+        self.update(report).map(spent)
     }
 }
 
@@ -171,7 +220,7 @@ impl LocalCounter {
     pub fn left(&self, now: u64) -> u64 {
         let leases = self.leases.load();
         let valid = listed(leases.as_ref()).filter(|lease| now < lease.until);
-        valid.map(|lease| u64::from(lease.left.load(SeqCst))).sum()
+        valid.map(|lease| u64::from(lease.tokens().left)).sum()
     }
 
     /// Takes a token. `waited`: the request is one of those that wait. Other requests leave enough tokens for these.
@@ -187,12 +236,11 @@ impl LocalCounter {
             }
         }
         // The oldest lease expires first.
-        let spent = listed(leases).find(|lease| lease.take(now))?;
-        let token = Token::Leased { lease: spent.id, given_at: spent.given_at };
+        let token = listed(leases).find_map(|lease| lease.take(now))?;
         let soon = now.saturating_add(u64::from(self.renew_us.load(Relaxed)) * 1_000);
         let (mut left, mut lasting) = (u64::from(first.unleased), 0);
         for lease in listed(leases) {
-            let its = u64::from(lease.left.load(Relaxed));
+            let its = u64::from(lease.tokens().left);
             left += its;
             lasting += if soon < lease.until { its } else { 0 };
         }
@@ -204,8 +252,8 @@ impl LocalCounter {
         let wanted = wanted.min(self.left(now).saturating_sub(self.waiting().into()));
         self.leases().iter().filter(|lease| now < lease.until).fold(0, |taken, lease| {
             let rest = u32::try_from(wanted - taken).unwrap_or(u32::MAX);
-            let before = lease.left.fetch_update(SeqCst, SeqCst, |left| Some(left.saturating_sub(rest)));
-            taken + u64::from(before.unwrap_or(0).min(rest))
+            let before = lease.update(|tokens| Some(Tokens { left: tokens.left.saturating_sub(rest), ..tokens }));
+            taken + u64::from(before.map_or(0, |tokens| tokens.left).min(rest))
         })
     }
 
@@ -214,7 +262,7 @@ impl LocalCounter {
         self.empty_until.load(Relaxed).checked_sub(now).filter(|left| *left > 0)
     }
 
-    /// The number of all requests so far, admitted or not. It wraps around.
+    /// The number of all requests so far, admitted or not, but for those whose tokens were put back. It wraps around.
     pub(super) fn demand(&self) -> u32 {
         let leases = self.leases.load();
         let spent = listed(leases.as_ref()).map(|lease| lease.spent());
@@ -353,7 +401,8 @@ mod tests {
         let counter = counter();
         counter.set_low_water(1, 20_000);
         counter.add(Arc::new(LocalLease::new(1, 100_000, 4)));
-        let taken = |lease, left, is_low| Some(Taken { left, is_low, token: Token::Leased { lease, given_at: 0 } });
+        let token = |lease| Token::Leased { lease, given_at: 0, reported: 0 };
+        let taken = |lease, left, is_low| Some(Taken { left, is_low, token: token(lease) });
         assert_eq!(counter.take(&|| 79_999, false), taken(1, 3, false));
         assert_eq!(counter.take(&|| 80_000, false), taken(1, 2, true));
         counter.add(Arc::new(LocalLease::new(2, 200_000, 3)));
@@ -385,6 +434,24 @@ mod tests {
         assert!(counter.take(&|| clock.replace(100), false).is_some());
         assert_eq!(take(&counter, 100), None);
         assert_eq!(counter.end(1).map(|(_, spent)| spent), Some(1));
+    }
+
+    #[test]
+    fn a_token_is_put_back_only_until_a_report_counts_it() {
+        let lease = LocalLease::new(1, 100, 3);
+        let take = || match lease.take(0) {
+            Some(Token::Leased { reported, .. }) => reported,
+            other => panic!("{other:?}"),
+        };
+        assert!(lease.put_back(take()));
+        assert_eq!(lease.news(), None);
+
+        let early = take();
+        assert_eq!(lease.news(), Some(1));
+        let late = take();
+        assert!(!lease.put_back(early), "the report would stand for the later token");
+        assert_eq!(lease.stop(), 2);
+        assert!(!lease.put_back(late));
     }
 
     #[test]

@@ -327,6 +327,19 @@ impl LocalCounters {
         })
     }
 
+    /// Returns a token to its lease, without the log. That fails once the lease has been reported or has ended.
+    pub(super) fn put_back(&self, id: CounterId, lease: u64, reported: u32) -> bool {
+        let put_back = |counter: &Arc<LocalCounter>| {
+            let is_back = counter.lease(lease).is_some_and(|lease| lease.put_back(reported));
+            if is_back {
+                counter.empty_until.store(0, Relaxed);
+                self.wake_some(counter, 1);
+            }
+            is_back
+        };
+        self.with_known(id, put_back).unwrap_or(false)
+    }
+
     /// Has the next lease request give a token back.
     pub(super) fn refund(&self, id: CounterId, lease: u64, given_at: u64) {
         let mut refunds = self.refunds.lock();

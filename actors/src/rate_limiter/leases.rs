@@ -211,7 +211,7 @@ impl Leases {
         while reports.len().max(refunds.len()) < REPORTS_MAX
             && let Some(((id, lease), refund)) = unsent.pop_first()
         {
-            let held = self.counters.get(&id).and_then(|counter| counter.lease(lease)).map(|held| held.spent());
+            let held = self.counters.get(&id).and_then(|counter| counter.lease(lease)).map(|held| held.reported());
             let spent = held.or_else(|| self.closing.get(&lease).map(|closing| closing.spent));
             reports.extend(spent.map(|spent| LeaseReport { counter: id.0, lease, spent: spent.into(), done: false }));
             refunds.push(refund);
@@ -374,6 +374,7 @@ impl Leases {
         }
         for digest in grants.refunded_after(std::mem::replace(&mut self.log_time, grants.log_time())) {
             if let Some(counter) = self.counters.get(&CounterId::from_digest(digest)) {
+                counter.set_free(grants.availability(&digest, self.log_time).map_or(counter.limit(), |it| it.free));
                 counter.empty_until.store(0, Relaxed);
             }
         }
@@ -586,7 +587,8 @@ fn reserve(limit: u64, nodes: u64) -> u64 {
 /// The demand for a counter in tokens a second, measured over at least the validity of a short lease.
 fn measure(counter: &LocalCounter, now: u64) -> u64 {
     let demand = counter.demand();
-    let news = demand.wrapping_sub(counter.counted.load(Relaxed));
+    // Tokens that were put back can lower the demand.
+    let news = demand.wrapping_sub(counter.counted.load(Relaxed)).cast_signed().max(0).cast_unsigned();
     let span = now.saturating_sub(counter.counted_at.load(Relaxed));
     let span_min = validity_ns(counter.window, LeaseClass::Short).max(5_000_000);
     let rate = u128::from(news) * u128::from(SECOND) / u128::from(span.max(span_min));
