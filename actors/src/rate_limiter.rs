@@ -438,5 +438,6 @@ impl Waiter {
 impl Drop for Waiter {
     fn drop(&mut self) {
         self.counters.end_wait(&self.counter);
+        self.counters.return_surplus(&self.counter);
     }
 }

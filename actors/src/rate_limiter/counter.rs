@@ -122,6 +122,10 @@ fn linked(leases: Vec<Arc<LocalLease>>, unleased: u64) -> Option<Arc<Link>> {
 
 /// A flag in [`LocalCounter::waiting`], beside the number of waiting requests: the counter is in the queue of the holder of leases.
 const QUEUED: u32 = 1 << 31;
+/// A crash loses a node's unspent tokens for a whole window. For windows longer than this, it holds only a few.
+const LONG_WINDOW_NS: u64 = 3_600_000_000_000;
+/// The part of such a limit that a node asks for ahead of its requests.
+const AHEAD_OF_LONG: u64 = 256;
 
 /// What a request learns when it takes a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,6 +225,20 @@ impl LocalCounter {
         let leases = self.leases.load();
         let valid = listed(leases.as_ref()).filter(|lease| now < lease.until);
         valid.map(|lease| u64::from(lease.tokens().left)).sum()
+    }
+
+    /// The most tokens to request beside those of waiting requests, if the window is long.
+    pub(super) fn ahead_max(&self) -> Option<u64> {
+        (self.window > LONG_WINDOW_NS).then(|| (self.limit() / AHEAD_OF_LONG).max(1))
+    }
+
+    /// Whether it holds more tokens than a crash may lose. A lease and its renewal may overlap.
+    pub(super) fn has_surplus(&self) -> bool {
+        self.ahead_max().is_some_and(|ahead| {
+            // This is read first, since a request stops waiting only after it has taken its token.
+            let waiting = u64::from(self.waiting());
+            self.left(0) > waiting + 2 * ahead
+        })
     }
 
     /// Takes a token. `waited`: the request is one of those that wait. Other requests leave enough tokens for these.

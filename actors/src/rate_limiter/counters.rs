@@ -334,6 +334,7 @@ impl LocalCounters {
             if is_back {
                 counter.empty_until.store(0, Relaxed);
                 self.wake_some(counter, 1);
+                self.return_surplus(counter);
             }
             is_back
         };
@@ -433,6 +434,13 @@ impl LocalCounters {
         // It may have been queued without a notification.
         if self.enqueue(counter) || self.is_gathering() {
             self.wake.notify_one();
+        }
+    }
+
+    /// Has the holder of leases return the tokens that were granted for requests which no longer need them.
+    pub(super) fn return_surplus(&self, counter: &Arc<LocalCounter>) {
+        if counter.has_surplus() {
+            self.want(counter);
         }
     }
 

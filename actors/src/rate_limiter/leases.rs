@@ -273,10 +273,11 @@ impl Leases {
         reports
     }
 
-    /// Adds reports of a counter's leases to a request that asks for tokens of it. Empty leases end.
+    /// Adds reports of a counter's leases to a request that asks for tokens of it. Empty leases end, and so do all that hold too much.
     fn settle(&mut self, counter: &LocalCounter, reports: &mut Vec<LeaseReport>) {
+        let has_surplus = counter.has_surplus();
         for lease in counter.leases() {
-            if lease.spent() == lease.granted {
+            if has_surplus || lease.spent() == lease.granted {
                 self.close(counter, lease.id);
             } else {
                 reports.extend(report(counter, &lease));
@@ -476,7 +477,7 @@ impl Leases {
                 }
                 None => {
                     counter.empty_until.store(0, Relaxed);
-                    if u64::from(counter.waiting()) > left {
+                    if u64::from(counter.waiting()) > left || counter.has_surplus() {
                         self.wanted.insert(counter.id, counter);
                     }
                 }
@@ -520,6 +521,7 @@ fn demand(counter: &LocalCounter, debt: u64, grants: &Grants, answer_ns: u64, no
     let free = grants.availability(&counter.id.0, grants.log_time()).map_or(limit, |availability| availability.free);
     let supply = supply(rate, counter.window, limit, free, grants.active_nodes());
     let Supply { class, tokens } = supply.lasting(rate, counter.window, answer_ns);
+    let tokens = tokens.min(counter.ahead_max().unwrap_or(u64::MAX));
     let target = waiting.saturating_add(tokens).min(limit.max(1));
     let valid_ns = validity_ns(counter.window, class);
     let renew_ns = (valid_ns / 4).max(answer_ns.min(valid_ns / 2));

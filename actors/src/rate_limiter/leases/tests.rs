@@ -4,7 +4,7 @@ use futures_util::FutureExt;
 use octelium_consensus::{Command, State, state::apply};
 
 use super::*;
-use crate::rate_limiter::{Admission, CounterName, Owner, Rule, SpendError, counters::Bounds};
+use crate::rate_limiter::{Admission, CounterName, Owner, Rule, SpendError, Waiter, counters::Bounds};
 
 const MS: u64 = 1_000_000;
 
@@ -469,4 +469,48 @@ fn a_refund_reaches_a_node_that_knew_the_limit_to_be_exhausted() {
     crate::rate_limiter::Limiter { counters: cluster.nodes[0].counters.clone() }.refund(id("a"), token);
     cluster.turn(1);
     assert_eq!([1, 1, 0].map(|node| cluster.admits(node, "a", rule(1))), [true, false, false]);
+}
+
+fn monthly(limit: u64) -> Rule {
+    Rule { limit, window: Duration::from_secs(30 * 86_400), revision: 1 }
+}
+
+impl Cluster {
+    /// What the log counts as spent or held, and so would not grant after a crash of the node.
+    fn used(&self, key: &str) -> u64 {
+        self.state.grants().counter(&id(key).digest()).map_or(0, |counter| counter.used)
+    }
+}
+
+#[test]
+fn a_crash_at_any_point_of_a_burst_loses_less_than_a_hundredth_of_a_month() {
+    let mut cluster = Cluster::of(1);
+    let rule = monthly(1_000);
+    let mut admitted = 0;
+    while admitted < 1_000 {
+        assert!(cluster.admits(0, "a", rule), "after {admitted}");
+        admitted += 1;
+        admitted += (0..50).filter(|_| cluster.spend(0, "a", rule).is_some()).count() as u64;
+        cluster.turn(1);
+        assert!(cluster.used("a") <= admitted + 7, "{} after {admitted}", cluster.used("a"));
+    }
+    assert!(!cluster.admits(0, "a", rule));
+}
+
+#[test]
+fn the_tokens_of_waiting_requests_that_go_away_are_returned_at_once() {
+    let mut cluster = Cluster::of(1);
+    assert_eq!(cluster.spend(0, "a", monthly(1_000)), None);
+    let counters = cluster.nodes[0].counters.clone();
+    let counter = counters.get(&id("a")).unwrap();
+    let waiters = Vec::from_iter((0..300).map(|_| {
+        assert!(counters.begin_wait(&counter));
+        Waiter { counters: counters.clone(), counter: counter.clone(), rule: monthly(1_000), since: 0 }
+    }));
+    cluster.turn(2);
+    assert!(cluster.used("a") >= 300, "one lease serves all of them");
+
+    drop(waiters);
+    cluster.turn(1);
+    assert!(cluster.used("a") <= 7, "{}", cluster.used("a"));
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use octelium_api::control::{ListRateLimitsRequest, RateLimitSelector};
 use serde_json::{Value, json};
 
@@ -130,4 +131,29 @@ async fn a_call_that_gets_no_slot_uses_up_no_rate_limit() {
     let idle = limited("idle", json!({ "limit": 1, "mode": "SMOOTH", "onUnavailable": "LOCAL" }));
     let found = violations(&gateway.api.try_apply(&idle.to_string()).await.unwrap_err());
     assert!(found.len() == 1 && found[0].0.ends_with("onUnavailable"), "{found:?}");
+}
+
+/// How many requests pass if twenty clients send so many each.
+async fn burst(gateway: &Gateway, service: &str, each: usize) -> usize {
+    let client = async || {
+        let mut connection = Connection::plain(gateway.nodes[0].process().http).await;
+        let mut admitted = 0_usize;
+        for _ in 0..each {
+            admitted += usize::from(connection.call(&get(service, "/")).await.status == 200);
+        }
+        admitted
+    };
+    join_all((0..20).map(|_| client())).await.into_iter().sum()
+}
+
+#[tokio::test]
+async fn a_crash_after_a_burst_takes_less_than_a_hundredth_of_a_month() {
+    let mut gateway = Gateway::with(&["--rate-limit-wait", "30s"], &[]).await;
+    gateway.apply(&[limited("monthly", json!({ "limit": 1_000, "window": { "hours": 720 } }))]).await;
+    assert_eq!(burst(&gateway, "monthly", 20).await, 400);
+
+    gateway.nodes[0].process.take().unwrap().kill().await;
+    gateway.nodes[0].restart().await;
+    let rest = burst(&gateway, "monthly", 35).await;
+    assert!((591..=600).contains(&rest), "{rest}");
 }
