@@ -28,7 +28,10 @@ use hashbrown::DefaultHashBuilder;
 use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
 use octelium_http::buffer_pool;
 
-pub use octelium_plugins::shadow::{SUFFIX as SHADOW_SUFFIX, counter_name};
+pub use octelium_plugins::{
+    rate_limit::Token,
+    shadow::{SUFFIX as SHADOW_SUFFIX, counter_name},
+};
 pub use shares::Owner;
 pub(crate) use shares::Shares;
 
@@ -165,37 +168,6 @@ pub struct Admission {
     pub reset: Duration,
     /// What a refund gives back.
     pub token: Token,
-}
-
-/// What admitted a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Token {
-    /// A lease.
-    Leased {
-        /// Its id.
-        lease: u64,
-        /// The log time of its grant.
-        given_at: u64,
-        /// How many of its tokens had been reported as spent.
-        reported: u32,
-    },
-    /// This node's part of a strict limit.
-    Part {
-        /// When.
-        at: u64,
-    },
-    /// A limit of `mode: LOCAL`.
-    Local {
-        /// When.
-        at: u64,
-    },
-    /// A limit of `mode: SMOOTH`.
-    Smooth {
-        /// Until when the request is in the backlog.
-        until: u64,
-        /// What it has added to it.
-        period: u64,
-    },
 }
 
 fn nanos(duration: Duration) -> u64 {

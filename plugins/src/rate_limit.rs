@@ -74,6 +74,37 @@ pub enum Mode {
 /// A request counts toward a [concurrent](Mode::Concurrent) limit for as long as it has a clone of its counter's slot.
 pub type Slot = Arc<()>;
 
+/// What admitted a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Token {
+    /// A lease.
+    Leased {
+        /// Its id.
+        lease: u64,
+        /// The log time of its grant.
+        given_at: u64,
+        /// How many of its tokens had been reported as spent.
+        reported: u32,
+    },
+    /// This node's part of a strict limit.
+    Part {
+        /// When.
+        at: u64,
+    },
+    /// A limit of `mode: LOCAL`.
+    Local {
+        /// When.
+        at: u64,
+    },
+    /// A limit of `mode: SMOOTH`.
+    Smooth {
+        /// Until when the request is in the backlog.
+        until: u64,
+        /// What it has added to it.
+        period: u64,
+    },
+}
+
 /// A steady rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pace {
