@@ -8,7 +8,12 @@ use octelium_api::subrequests::Variables;
 use octelium_http::{Body, Code, Headers, Rejection, Response};
 use octelium_policy::{Context, Reads};
 
-use crate::{RequestEdits, Reservation, basic_auth::Credentials, cache, rate_limit::RateLimit};
+use crate::{
+    RequestEdits, Reservation,
+    basic_auth::Credentials,
+    cache,
+    rate_limit::{Claim, RateLimit, Receipt},
+};
 
 /// The response of an authorization server, with a whole body, or why there is none.
 pub type Asking<'a> = Pin<Box<dyn Future<Output = Result<Response, String>> + 'a>>;
@@ -83,6 +88,9 @@ pub trait Host {
 
     /// Takes a token of a limit from those that `key` counts; waits for one if need be, within the node's bounds.
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent>;
+
+    /// Takes a token of each of these limits. If one refuses, the others get theirs back, and some may not have been asked.
+    fn spend_together(&mut self, claims: &mut [Claim<'_>]) -> impl Future<Output = ()>;
 
     /// Returns what `look` makes of a body, which it may parse as JSON. That happens on another thread if it is large.
     ///
@@ -178,6 +186,8 @@ pub enum Spent {
         remaining: u64,
         /// When that will have changed for the better.
         reset: Duration,
+        /// `None` once it is given back.
+        receipt: Option<Receipt>,
     },
     /// There was room for one more at a time.
     Held(crate::rate_limit::Slot),

@@ -16,7 +16,8 @@ use octelium_policy::{EvalError, Expression, Reads, Value};
 use uuid::Uuid;
 
 use crate::{
-    Answer, Call, Caller, Host, Plugin, RequestView, Responding, ResponseStep, Source, Spent, Verdict,
+    Answer, Call, Caller, Effects, Host, Plugin, RequestView, Responding, ResponseStep, Settings, Source, Spent,
+    Verdict,
     compile::{fixed_response, violations},
     shadow::{self, Shadow},
     step::{InDoubt, PluginType, Step},
@@ -103,6 +104,29 @@ pub enum Token {
         /// What it has added to it.
         period: u64,
     },
+}
+
+/// What a refund needs to know of an admission.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Receipt {
+    /// The id of the counter.
+    pub counter: [u8; 16],
+    /// What was taken of it.
+    pub token: Token,
+}
+
+/// One of several limits that a request takes together.
+pub struct Claim<'a> {
+    /// Its place among the plugins of the phase.
+    pub(crate) index: usize,
+    /// The limit.
+    pub limit: &'a RateLimit,
+    /// What the request is counted by.
+    pub key: String,
+    /// Whether the request goes on while nobody can say if the limit is reached.
+    pub allows_unavailable: bool,
+    /// `None` until the limit is asked.
+    pub spent: Option<Spent>,
 }
 
 /// A steady rate.
@@ -274,22 +298,36 @@ impl PluginType for RateLimit {
     }
 
     async fn request<H: Host>(&self, key: String, call: &mut Call<'_, H>) -> Result<Verdict, Rejection> {
-        match call.host.spend(self, &key).await {
-            Spent::Admitted { remaining, reset } => call.on_response(self.headers(remaining, reset)),
-            Spent::Held(slot) => call.effects.slots.push(slot),
-            Spent::Exceeded { retry_after } if self.mode == Mode::Concurrent => return Err(self.refuse(retry_after)),
-            Spent::Unavailable if self.allows_unavailable => {}
-            Spent::Unavailable => return Err(self.unavailable()),
-            Spent::Exceeded { retry_after } => {
-                call.on_response(self.headers(0, retry_after));
-                return Err(self.refuse(retry_after));
-            }
-        }
-        Ok(Verdict::Pass)
+        let spent = call.host.spend(self, &key).await;
+        self.enforce(spent, call.effects, call.settings).map(|()| Verdict::Pass)
     }
 }
 
 impl RateLimit {
+    /// Keeps what a request has got, or refuses it.
+    #[inline]
+    pub(crate) fn enforce(&self, spent: Spent, effects: &mut Effects, settings: Settings) -> Result<(), Rejection> {
+        match spent {
+            Spent::Admitted { remaining, reset, receipt } => {
+                effects.steps.add(settings, self.headers(remaining, reset, receipt));
+            }
+            Spent::Held(slot) => effects.slots.push(slot),
+            Spent::Exceeded { retry_after } if self.mode == Mode::Concurrent => return Err(self.refuse(retry_after)),
+            Spent::Unavailable if self.allows_unavailable => {}
+            Spent::Unavailable => return Err(self.unavailable()),
+            Spent::Exceeded { retry_after } => {
+                effects.steps.add(settings, self.headers(0, retry_after, None));
+                return Err(self.refuse(retry_after));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether different callers may have the same counter.
+    pub fn may_be_shared(&self) -> bool {
+        matches!(self.key, Key::Eval(_))
+    }
+
     /// Why a request is refused once the limit is reached.
     pub fn exceeded(&self) -> Rejection {
         Rejection::new(Code::RateLimited, &self.cause)
@@ -315,8 +353,8 @@ impl RateLimit {
     }
 
     /// Tells the caller of the limit.
-    fn headers(&self, remaining: u64, reset: Duration) -> RateLimitHeaders {
-        RateLimitHeaders { policy: self.policy.clone(), remaining, reset }
+    fn headers(&self, remaining: u64, reset: Duration, receipt: Option<Receipt>) -> Box<RateLimitHeaders> {
+        Box::new(RateLimitHeaders { policy: self.policy.clone(), remaining, reset, receipt })
     }
 }
 
@@ -325,9 +363,16 @@ struct RateLimitHeaders {
     policy: HeaderValue,
     remaining: u64,
     reset: Duration,
+    /// It is kept here, so that a refund corrects the headers, and requests without a limit need no room for it.
+    receipt: Option<Receipt>,
 }
 
 impl ResponseStep for RateLimitHeaders {
+    fn take_receipt(&mut self) -> Option<Receipt> {
+        self.remaining += u64::from(self.receipt.is_some());
+        self.receipt.take()
+    }
+
     fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a> {
         let is_configured =
             |name| answer.fixed.is_some_and(|fixed| fixed.headers.iter().any(|(other, _)| *other == name));

@@ -15,6 +15,7 @@ use crate::{
     BufferError, EditError, RequestEdits, Reservation, Timer, buffer,
     call::Settings,
     edits::{EDITED_BYTES_MAX, check_name},
+    rate_limit::Receipt,
     run::is_failure,
 };
 
@@ -32,6 +33,11 @@ pub trait ResponseStep {
     /// `onError: ALLOW` restores the head alone. A source that wraps the body passes on `take_trailers`, `awaits_end` and `poll_progress`, and has a
     /// `length` only if it knows it.
     fn respond<'a>(self: Box<Self>, answer: &'a mut Answer<'_>) -> Responding<'a>;
+
+    /// Hands over the request's token of a rate limit, which from then on counts as given back.
+    fn take_receipt(&mut self) -> Option<Receipt> {
+        None
+    }
 }
 
 /// Who made a response.
@@ -184,6 +190,11 @@ impl ResponseSteps {
     /// Whether there are none, as for most requests.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// Hands over the request's tokens of rate limits. Their headers then show them as given back.
+    pub fn take_receipts(&mut self) -> impl Iterator<Item = Receipt> {
+        self.steps.iter_mut().filter_map(|pending| pending.step.take_receipt())
     }
 
     fn next(&mut self) -> Option<Pending> {

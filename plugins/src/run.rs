@@ -11,6 +11,7 @@ use octelium_policy::{Budget, Context};
 use crate::{
     Call, Caller, EditError, Host, Plugin, RequestEdits, RequestView, Verdict,
     path::split_target,
+    rate_limit::Claim,
     step::{InDoubt, Input, Step},
 };
 
@@ -159,7 +160,7 @@ pub(crate) fn holds(plugin: &Plugin, service: &str, view: &mut RequestView<'_>) 
 }
 
 /// Runs those of `plugins` that were selected, one after the other; the first that answers or refuses is the last. `reach` is told
-/// the place of each before it runs, and at last that of the end.
+/// the place of each before it runs, and at last that of the end. Rate limits that follow each other are taken together.
 ///
 /// # Errors
 /// The refusal.
@@ -170,17 +171,27 @@ pub async fn run<H: Host>(
     mut reach: impl FnMut(usize, &RequestEdits, &mut Body),
 ) -> Result<Verdict, Rejection> {
     let mut budget = Budget::default();
-    for Selected { index, mut input } in selected {
+    let is_limit = |one: &Selected| plugins.get(one.index).is_some_and(|plugin| plugin.rate_limit().is_some());
+    let mut selected = selected.into_iter();
+    while let Some(next) = selected.next() {
+        if selected.as_slice().first().is_some_and(is_limit) && is_limit(&next) {
+            let further = selected.as_slice().iter().position(|one| !is_limit(one)).unwrap_or(selected.len());
+            let limits = std::iter::once(next).chain(selected.by_ref().take(further));
+            let mut claims = claims_of(plugins, limits, call, &mut budget)?;
+            call.host.spend_together(&mut claims).await;
+            for claim in claims {
+                reach(claim.index, &call.effects.edits, call.body);
+                enforce(&plugins[claim.index], claim, call)?;
+            }
+            continue;
+        }
+
+        let Selected { index, mut input } = next;
         let Some(plugin) = plugins.get(index) else { continue };
         reach(index, &call.effects.edits, call.body);
         call.begin(plugin.settings);
         if input.is_none() {
-            input = call.snapshot().with_context(plugin.reads(), |context| {
-                let mut view = RequestView { context, caller: call.host.caller(), budget: std::mem::take(&mut budget) };
-                let input = prepare(plugin, call.host.service(), &mut view);
-                budget = view.budget;
-                input
-            })?;
+            input = prepare_edited(plugin, call, &mut budget)?;
         }
         let Some(input) = input else { continue };
         if let Some(timer) = call.host.timer() {
@@ -208,16 +219,71 @@ pub async fn run<H: Host>(
             Err(rejection) => Err(rejection),
         };
         if let Err(rejection) = passed {
-            if !(is_failure(rejection.code) && call.roll_back() && plugin.settings.allows_errors) {
-                call.effects.ended_by = Some(plugin.name.clone());
-                return Err(rejection);
-            }
-            log_excused(&rejection);
-            call.effects.steps.degraded().set(true);
+            excuse(plugin, rejection, call)?;
         }
     }
     reach(plugins.len(), &call.effects.edits, call.body);
     Ok(Verdict::Pass)
+}
+
+/// [`prepare`] for a plugin that sees the edits of those before it.
+fn prepare_edited<H: Host>(
+    plugin: &Plugin,
+    call: &mut Call<'_, H>,
+    budget: &mut Budget,
+) -> Result<Option<Input>, Rejection> {
+    call.snapshot().with_context(plugin.reads(), |context| {
+        let mut view = RequestView { context, caller: call.host.caller(), budget: std::mem::take(budget) };
+        let input = prepare(plugin, call.host.service(), &mut view);
+        *budget = view.budget;
+        input
+    })
+}
+
+/// Those of a row of rate limits that count the request. No limit edits it, so all can look at it before the first one runs.
+fn claims_of<'p, H: Host>(
+    plugins: &'p [Plugin],
+    limits: impl Iterator<Item = Selected>,
+    call: &mut Call<'_, H>,
+    budget: &mut Budget,
+) -> Result<Vec<Claim<'p>>, Rejection> {
+    let mut claims = Vec::new();
+    for Selected { index, mut input } in limits {
+        let plugin = &plugins[index];
+        if input.is_none() {
+            call.begin(plugin.settings);
+            input = prepare_edited(plugin, call, budget)?;
+        }
+        if let (Some(limit), Some(Input::RateLimit(key))) = (plugin.rate_limit(), input) {
+            let allows_unavailable = limit.allows_unavailable || plugin.allows_errors();
+            claims.push(Claim { index, limit, key, allows_unavailable, spent: None });
+        }
+    }
+    Ok(claims)
+}
+
+/// Runs a rate limit that has been asked together with others.
+fn enforce<H: Host>(plugin: &Plugin, claim: Claim<'_>, call: &mut Call<'_, H>) -> Result<(), Rejection> {
+    let Some(spent) = claim.spent else { return Ok(()) };
+    call.begin(plugin.settings);
+    let passed = claim.limit.enforce(spent, call.effects, plugin.settings);
+    if let Some(timer) = call.host.timer() {
+        timer.start(plugin.name.clone(), "request");
+        timer.stop(passed.as_ref().err().map(|rejection| rejection.code));
+        call.effects.steps.name_new(&plugin.name);
+    }
+    passed.or_else(|rejection| excuse(plugin, rejection, call))
+}
+
+/// Lets the request go on if the running plugin has only failed, and `onError` allows that.
+fn excuse<H: Host>(plugin: &Plugin, rejection: Rejection, call: &mut Call<'_, H>) -> Result<(), Rejection> {
+    if !(is_failure(rejection.code) && call.roll_back() && plugin.settings.allows_errors) {
+        call.effects.ended_by = Some(plugin.name.clone());
+        return Err(rejection);
+    }
+    log_excused(&rejection);
+    call.effects.steps.degraded().set(true);
+    Ok(())
 }
 
 /// A plugin may build a path from what the caller sent. Dot segments in it would lead the upstream to a place that nobody decided about.

@@ -116,7 +116,10 @@ pub struct Call {
     has_only_input: bool,
     /// The headers that plugins have set, which every provider gets.
     pub(crate) plugin_headers: RefCell<Vec<HeaderName>>,
+    /// The tokens of shadow limits, and all others once its stream has been opened early.
     pub(crate) rate_limits: crate::plugins::Receipts,
+    /// Whether a provider has got the call of which it is a fallback.
+    follows_sent_call: bool,
     /// Of a translated response of Responses, and of the stored one that it continues.
     response_key: OnceCell<Key>,
     previous_key: Cell<Option<Key>>,
@@ -153,6 +156,7 @@ impl Call {
             has_only_input: false,
             plugin_headers: RefCell::default(),
             rate_limits: Default::default(),
+            follows_sent_call: false,
             response_key: OnceCell::new(),
             previous_key: Cell::new(None),
             history_index: Cell::new(None),
@@ -170,6 +174,17 @@ impl Call {
 
     fn is_voice(&self) -> bool {
         self.route.as_ref().is_some_and(|route| route.endpoint == Endpoint::Realtime)
+    }
+
+    fn has_reached_provider(&self) -> bool {
+        self.follows_sent_call || self.meter.borrow().attempts.iter().any(|attempt| attempt.is_sent)
+    }
+
+    /// Whether it gets its tokens of rate limits back after this refusal.
+    pub(crate) fn is_refunded(&self, refusal: Code) -> bool {
+        // Only attempts open an account. Without them, nothing tells whether the node ran out of room before or after sending.
+        let lacked_room = refusal == Code::Overloaded && self.meter.borrow().account.is_some();
+        (crate::plugins::is_of_limit(refusal) || lacked_room) && !self.has_reached_provider()
     }
 
     /// On whose behalf the caller says it asks, or empty.
@@ -320,7 +335,11 @@ async fn answer(
         None => Some(in_flight::or_revoked(exchange, pin!(&mut attempts)).await?),
     };
     let response = match outcome {
-        None => Relay::open(call.clone(), attempts, limit, keep_alive),
+        None => {
+            // The response's head leaves now, and a queue may still refuse the call.
+            call.rate_limits.add(exchange.outcome.effects.steps.take_receipts());
+            Relay::open(call.clone(), attempts, limit, keep_alive)
+        }
         Some(Ok(mut answer)) => {
             exchange.request.upstream_session = answer.upstream_session.take();
             Relay::pass(call.clone(), answer, limit, keep_alive)

@@ -26,14 +26,14 @@ use octelium_plugins::{
     Spent, Timer, Verdict,
     basic_auth::Credentials,
     cache::{Environment, Revalidation},
-    rate_limit::{RateLimit, whole_seconds},
+    rate_limit::{Claim, RateLimit, whole_seconds},
     shadow::Shadow,
 };
 use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::{
-    rate_limit::{Receipts, spend},
+    rate_limit::{Receipts, is_of_limit, refund, spend},
     snapshot::edit_head,
 };
 use super::{
@@ -175,6 +175,10 @@ pub async fn on_response(proxy: &Proxy, exchange: &mut Exchange, response: &mut 
         header_rules::response(exchange, response);
     }
     if !exchange.outcome.effects.steps.is_empty() {
+        // Before the steps, which tell the caller what is left.
+        if let Some(refusal) = exchange.outcome.rejection.as_ref().map(|rejection| rejection.code) {
+            refund(proxy, exchange, refusal);
+        }
         pin!(pass_all(exchange, response, deadline)).await;
     }
     if has_cache {
@@ -338,6 +342,10 @@ impl Host for PluginHost<'_> {
 
     fn spend(&mut self, limit: &RateLimit, key: &str) -> impl Future<Output = Spent> {
         spend(self.proxy, self.route, (self.request, self.session), limit, key)
+    }
+
+    fn spend_together(&mut self, claims: &mut [Claim<'_>]) -> impl Future<Output = ()> {
+        rate_limit::spend_together(self.proxy, self.route, (self.request, self.session), claims)
     }
 
     async fn inspect_json<T: Send + 'static>(

@@ -1,5 +1,7 @@
 //! Rate limits as callers meet them.
 
+mod together;
+
 use std::time::Instant;
 
 use serde_json::{Value, json};

@@ -225,8 +225,8 @@ impl Attempts {
     /// Ends the call. One that reached no provider may get its tokens of rate limits back.
     fn give_up(&self, failed: impl Into<Failed>) -> Failed {
         let failed = failed.into();
-        if !self.call.meter.borrow().attempts.iter().any(|attempt| attempt.is_sent) {
-            self.call.rate_limits.refund(&self.proxy, failed.rejection.code);
+        if self.call.is_refunded(failed.rejection.code) {
+            self.call.rate_limits.refund(&self.proxy);
         }
         failed
     }

@@ -1,4 +1,4 @@
-//! Takes a request's tokens of rate limits, and gives them back if the gateway has no room for it.
+//! Takes a request's tokens of rate limits, and gives them back if another limit refuses it.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -9,46 +9,137 @@ use octelium_actors::{
 };
 use octelium_plugins::{
     Spent,
-    rate_limit::{Mode, RateLimit},
+    rate_limit::{Claim, Mode, RateLimit, Receipt},
 };
-use smallvec::SmallVec;
 
-use crate::{Proxy, exchange::Request, observe::telemetry::timeline::Operation, respond::Code};
+use crate::{
+    Proxy,
+    exchange::{Exchange, Request},
+    observe::telemetry::timeline::Operation,
+    respond::Code,
+};
 
-/// Only a batch spends more, and that is never queued.
-const REFUNDED_MAX: usize = 256;
+/// Only a batch spends so many, one for each of its lines and limits.
+const REFUNDED_MAX: usize = 1 << 17;
+/// After so many tries for each of its limits, a request keeps its tokens while it waits. Otherwise two nodes could trade the last
+/// tokens of two limits forever.
+const TRIES_MAX: usize = 4;
 
-/// The tokens that a call to a model has spent.
+/// The tokens that no step of a response keeps, such as those of a batch's lines.
 #[derive(Default)]
-pub(crate) struct Receipts(RefCell<SmallVec<[(CounterId, Token); 1]>>);
+pub(crate) struct Receipts(RefCell<Vec<Receipt>>);
 
 impl Receipts {
-    fn add(&self, counter: CounterId, token: Token) {
-        let mut tokens = self.0.borrow_mut();
-        if tokens.len() < REFUNDED_MAX {
-            tokens.push((counter, token));
-        }
+    pub fn add(&self, receipts: impl IntoIterator<Item = Receipt>) {
+        let mut kept = self.0.borrow_mut();
+        let room = REFUNDED_MAX - kept.len();
+        kept.extend(receipts.into_iter().take(room));
     }
 
-    /// Gives them back if the refusal only asks the caller to try again. No provider may have got the call.
-    pub fn refund(&self, proxy: &Proxy, refusal: Code) {
-        let is_of_queue = matches!(refusal, Code::QueueFull | Code::QueueTimeout | Code::QueueUnavailable);
-        if is_of_queue || matches!(refusal, Code::BudgetHeld | Code::RateLimitUnavailable | Code::Overloaded) {
-            for (counter, token) in self.0.take() {
-                proxy.views.limiter.refund(counter, token);
-                proxy.local_limits.refund(counter, token);
+    pub fn refund(&self, proxy: &Proxy) {
+        self.0.take().into_iter().for_each(|receipt| give_back(proxy, receipt));
+    }
+}
+
+/// Whether a refusal is that of a rate limit, a budget or a queue.
+pub(crate) fn is_of_limit(refusal: Code) -> bool {
+    let is_of_queue = matches!(refusal, Code::QueueFull | Code::QueueTimeout | Code::QueueUnavailable);
+    let is_of_budget = matches!(refusal, Code::BudgetExceeded | Code::BudgetHeld);
+    is_of_queue || is_of_budget || matches!(refusal, Code::RateLimited | Code::RateLimitUnavailable)
+}
+
+/// Gives back the tokens of both phases if a limit has refused the request. Other refusals count, or a limit would stop no guessing.
+pub(crate) fn refund(proxy: &Proxy, exchange: &mut Exchange, refusal: Code) {
+    if exchange.request.protocol.is_refunded(refusal) {
+        exchange.outcome.effects.steps.take_receipts().for_each(|receipt| give_back(proxy, receipt));
+    }
+}
+
+fn give_back(proxy: &Proxy, Receipt { counter, token }: Receipt) {
+    let counter = CounterId::from_digest(counter);
+    match token {
+        Token::Leased { .. } | Token::Part { .. } => proxy.views.limiter.refund(counter, token),
+        Token::Local { .. } | Token::Smooth { .. } => proxy.local_limits.refund(counter, token),
+    }
+}
+
+/// Takes a token of each limit, or of none.
+///
+/// A request holds none while it waits, since a burst that is about to be refused would keep them from other callers. For the same
+/// reason, it asks the caller's own limits first.
+pub(super) async fn spend_together(
+    proxy: &Proxy,
+    route: &Route,
+    asker: (&Request, Option<&Arc<SessionEntry>>),
+    claims: &mut [Claim<'_>],
+) {
+    let mut tries_left = TRIES_MAX * claims.len();
+    while let Some(next) = next_to_ask(claims) {
+        tries_left = tries_left.saturating_sub(1);
+        let limit = claims[next].limit;
+        let key = std::mem::take(&mut claims[next].key);
+        let before_wait = |waiter: &Waiter| {
+            // A token may be there, and only be meant for those who wait.
+            let result = waiter.retry();
+            if result.is_none() && tries_left > 0 {
+                claims.iter_mut().for_each(|claim| _ = release(proxy, claim));
             }
+            result
+        };
+        let spent = take(proxy, route, asker, limit, &key, before_wait).await;
+
+        let is_refused = match spent {
+            Spent::Admitted { .. } | Spent::Held(_) => false,
+            Spent::Exceeded { .. } => true,
+            Spent::Unavailable => !claims[next].allows_unavailable,
+        };
+        claims[next].key = key;
+        claims[next].spent = Some(spent);
+        if is_refused {
+            for claim in claims.iter_mut() {
+                if let Some(Spent::Admitted { remaining, reset, .. }) = release(proxy, claim) {
+                    claim.spent = Some(Spent::Admitted { remaining: remaining + 1, reset, receipt: None });
+                }
+            }
+            return;
         }
     }
 }
 
+fn next_to_ask(claims: &[Claim<'_>]) -> Option<usize> {
+    let open = claims.iter().enumerate().filter(|(_, claim)| claim.spent.is_none());
+    open.min_by_key(|(_, claim)| claim.limit.may_be_shared()).map(|(place, _)| place)
+}
+
+/// Gives back the token of a claim, and returns what it had got. A slot is free once that is dropped.
+fn release(proxy: &Proxy, claim: &mut Claim<'_>) -> Option<Spent> {
+    let spent = claim.spent.take_if(|spent| matches!(spent, Spent::Admitted { .. } | Spent::Held(_)))?;
+    if let Spent::Admitted { receipt: Some(receipt), .. } = &spent {
+        give_back(proxy, *receipt);
+    }
+    Some(spent)
+}
+
 /// Takes a token of a limit for a request.
-pub(crate) async fn spend(
+#[inline]
+pub(crate) fn spend(
+    proxy: &Proxy,
+    route: &Route,
+    asker: (&Request, Option<&Arc<SessionEntry>>),
+    limit: &RateLimit,
+    key: &str,
+) -> impl Future<Output = Spent> {
+    take(proxy, route, asker, limit, key, |_: &Waiter| None)
+}
+
+/// `before_wait` is called if the request would have to wait for the log, and may know the result without that.
+async fn take(
     proxy: &Proxy,
     route: &Route,
     (request, session): (&Request, Option<&Arc<SessionEntry>>),
     limit: &RateLimit,
     key: &str,
+    before_wait: impl FnOnce(&Waiter) -> Option<Result<Admission, SpendError>>,
 ) -> Spent {
     // A secret's conversations count when they open, so secrets have a counter of their own. A slot is free again by then.
     let is_apart = request.protocol.asks_for_client_secret() && limit.mode != Mode::Concurrent;
@@ -80,8 +171,11 @@ pub(crate) async fn spend(
                 let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
                 let result = match limiter.attempt(counter, rule, name) {
                     Ok(Attempt::Admitted(admission)) => Ok(admission),
-                    // Boxed: few requests wait, and none of the others needs the room.
-                    Ok(Attempt::Waits(waiter)) => Box::pin(wait(proxy, request, limit, waiter)).await,
+                    Ok(Attempt::Waits(waiter)) => match before_wait(&waiter) {
+                        Some(result) => result,
+                        // Boxed: few requests wait, and none of the others needs the room.
+                        None => Box::pin(wait(proxy, request, limit, waiter)).await,
+                    },
                     Err(refusal) => Err(refusal),
                 };
                 match result {
@@ -93,10 +187,7 @@ pub(crate) async fn spend(
     };
     match result {
         Ok(Admission { remaining, reset, token }) => {
-            if let Some(receipts) = request.protocol.receipts() {
-                receipts.add(counter, token);
-            }
-            Spent::Admitted { remaining, reset }
+            Spent::Admitted { remaining, reset, receipt: Some(Receipt { counter: counter.digest(), token }) }
         }
         Err(SpendError::Exceeded { retry_after }) => Spent::Exceeded { retry_after },
         Err(SpendError::Unavailable) => Spent::Unavailable,

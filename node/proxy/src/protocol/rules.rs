@@ -7,12 +7,27 @@ use octelium_llm::Endpoint;
 use octelium_policy::{A2aField, EvalError, LlmField, McpField, Value};
 
 use super::Protocol;
-use crate::{decision::approval::Subject, exchange::Request, llm, mcp, respond::Rejection};
+use crate::{
+    decision::approval::Subject,
+    exchange::Request,
+    llm, mcp, plugins,
+    respond::{Code, Rejection},
+};
 
 impl Protocol {
-    /// Where a request notes its tokens of rate limits, if it may get them back.
+    /// Whether a request that is refused with this code gets its tokens of rate limits back.
+    pub(crate) fn is_refunded(&self, refusal: Code) -> bool {
+        match self {
+            Self::Llm(call) => call.is_refunded(refusal),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => {
+                plugins::is_of_limit(refusal) && !self.is_call_sent()
+            }
+        }
+    }
+
+    /// Where a request notes its tokens of shadow limits, if it may get them back.
     #[inline]
-    pub(crate) fn receipts(&self) -> Option<&crate::plugins::Receipts> {
+    pub(crate) fn receipts(&self) -> Option<&plugins::Receipts> {
         match self {
             Self::Llm(call) => Some(&call.rate_limits),
             Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => None,

@@ -189,8 +189,8 @@ async fn each_line_of_a_batch_counts_against_rate_limits() {
     assert_eq!([create(&fifty).await.status, create(&fifty).await.status], [200, 200]);
     let refused = create(&fifty).await;
     assert!(refused.short() == (429, "RATE_LIMITED") && refused.header("retry-after").is_some());
-    // The refused batch has cost one request.
-    for (model, count, status) in [("gpt-big", 19, 200), ("gpt-big", 1, 429), ("gpt-small", 50, 200)] {
+    // The refused batch has cost nothing.
+    for (model, count, status) in [("gpt-big", 20, 200), ("gpt-big", 1, 429), ("gpt-small", 50, 200)] {
         assert_eq!(create(&upload(model, count).await.json()).await.status, status, "{model} {count}");
     }
     assert_eq!(gateway.ask(&chat("gpt-big")).await.status, 429);

@@ -51,7 +51,13 @@ async fn count(proxy: Rc<Proxy>, shadow: Arc<Shadow>, mut sight: Sight) -> Optio
         Err(rejection) => return Some(rejection.into()),
     };
     match plugins::spend(&proxy, &route, (&sight.request, session.as_ref()), limit, &key).await {
-        Spent::Admitted { .. } | Spent::Held(_) => None,
+        Spent::Admitted { receipt, .. } => {
+            if let Some(receipts) = sight.request.protocol.receipts() {
+                receipts.add(receipt);
+            }
+            None
+        }
+        Spent::Held(_) => None,
         Spent::Exceeded { .. } => Some(limit.exceeded().into()),
         Spent::Unavailable => Some(limit.unavailable().into()),
     }

@@ -167,6 +167,7 @@ fn successor(failed: &Call, dialect: &Dialect, cause: Cause) -> Call {
     Call {
         dialect: Some(Box::new(dialect)),
         plugin_headers: RefCell::clone(&failed.plugin_headers),
+        follows_sent_call: failed.has_reached_provider(),
         ..Call::new(failed.protocol, failed.route.clone())
     }
 }

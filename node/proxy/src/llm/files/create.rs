@@ -14,6 +14,7 @@ use super::{Files, input::Input, invalid, is_azure, json_response, lines::Lines,
 use crate::{
     exchange::Exchange,
     llm::{failed::Failed, settlement, stored::provenance},
+    plugins::Receipts,
     respond::{Code, Rejection},
 };
 
@@ -70,11 +71,13 @@ impl Files {
         (sender, last): (Sender<'_>, &[u8]),
         file_id: &str,
     ) -> Result<Response, Failed> {
-        Box::pin(tally.spend(self)).await?;
+        let taken = Receipts::default();
+        Box::pin(tally.spend(self, &taken)).await.inspect_err(|_| taken.refund(&self.proxy))?;
         let mut exchange = Exchange::child(self.exchange.request.copy(), self.exchange.caller.clone());
         let reserving =
             settlement::reserve(&self.proxy, &mut exchange, &self.route, estimate, file_id, notes.encode_to_vec());
-        let reservation = Box::pin(reserving).await?;
+        let reservation = Box::pin(reserving).await.inspect_err(|_| taken.refund(&self.proxy))?;
+        drop(taken);
         let created = timeout(settlement::CREATION_TIMEOUT, sender.finish(last, file_id)).await;
         match created.map_err(|_| Rejection::new(Code::UpstreamTimeout, "the batch wasn't created in time"))? {
             Ok(json) => {

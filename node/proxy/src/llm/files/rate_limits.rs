@@ -11,7 +11,7 @@ use crate::{
     Now,
     decision::context::RequestContext,
     exchange::Exchange,
-    plugins,
+    plugins::{self, Receipts},
     respond::{Code, Rejection},
 };
 
@@ -72,8 +72,10 @@ impl Tally {
         Ok(())
     }
 
-    /// What is spent before a refusal isn't given back, so it stops if the first line shows that the rest won't fit.
-    pub async fn spend(self, Files { proxy, route, config, exchange, .. }: &Files) -> Result<(), Rejection> {
+    /// Notes each token in `taken`, for a refund. Others would miss them meanwhile, so it stops if the first line shows that the rest
+    /// won't fit.
+    pub async fn spend(self, files: &Files, taken: &Receipts) -> Result<(), Rejection> {
+        let Files { proxy, route, config, exchange, .. } = files;
         // Where the request that creates the batch was counted, it stands for the first line.
         let mut carrier = Self::default();
         carrier.add(route, config.as_ref(), exchange)?;
@@ -84,10 +86,13 @@ impl Tally {
             let Some(limit) = plugin.rate_limit() else { continue };
             for left in (0..requests).rev() {
                 match plugins::spend(proxy, route, (&exchange.request, exchange.session()), limit, &key).await {
-                    Spent::Admitted { remaining, reset } if left + 1 == requests && remaining < left => {
-                        return Err(limit.refuse(reset));
+                    Spent::Admitted { remaining, reset, receipt } => {
+                        taken.add(receipt);
+                        if left + 1 == requests && remaining < left {
+                            return Err(limit.refuse(reset));
+                        }
                     }
-                    Spent::Admitted { .. } | Spent::Held(_) => {}
+                    Spent::Held(_) => {}
                     Spent::Exceeded { retry_after } => return Err(limit.refuse(retry_after)),
                     Spent::Unavailable if limit.allows_unavailable || plugin.allows_errors() => break,
                     Spent::Unavailable => return Err(limit.unavailable()),

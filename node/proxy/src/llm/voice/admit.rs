@@ -32,7 +32,7 @@ use crate::{
         stages::{self, Admitted, Origin},
         stored::{self, Home, resumed},
     },
-    pipeline,
+    pipeline, plugins,
     respond::{Code, Rejection},
 };
 
@@ -219,7 +219,8 @@ async fn connect_late(
     set_prompt(call, outer, decide::within(&base, prompt)?, setup);
 
     let cx = RouteContext { proxy, route: &route, routes: &proxy.routes() };
-    let response = Box::pin(pipeline::after_upgrade(cx, outer)).await?;
+    let result = Box::pin(pipeline::after_upgrade(cx, outer)).await;
+    let response = result.inspect_err(|rejection| plugins::refund(proxy, outer, rejection.code))?;
     let connected = Opening::take(call, &response).and_then(|opening| opening.connected);
     connected.ok_or_else(|| decide::answered(response.status))
 }
