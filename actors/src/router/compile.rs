@@ -124,7 +124,8 @@ fn allows(service: &Service, config: Option<&EffectiveConfig>, violations: &mut 
 }
 
 fn long_form(service: &Service) -> Cow<'_, Spec> {
-    service.spec.as_ref().map(long_form::expanded).unwrap_or_default()
+    let long = service.spec.as_ref().map(long_form::expanded).unwrap_or_default();
+    long_form::rate_limit::route_names::restore(service, long)
 }
 
 /// Header rules of all named configurations of a Service together.

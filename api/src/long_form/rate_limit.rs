@@ -1,5 +1,7 @@
 //! `rateLimit: 100/minute` is a short form of a plugin that counts for each User, or for each address of anonymous callers.
 
+pub mod route_names;
+
 use std::borrow::Cow;
 
 use super::{
@@ -68,7 +70,7 @@ pub(crate) fn fields(spec: &Spec) -> impl Iterator<Item = Field<'_>> {
 /// Adds the plugins after the written ones, whose positions in errors then stay right.
 pub(super) fn expand(written: &Spec, long: &mut Cow<'_, Spec>) {
     for Field { route, text } in fields(written) {
-        let name = route.map_or("rate-limit".to_owned(), |index| format!("route-{index}-rate-limit"));
+        let name = route.map_or("rate-limit".to_owned(), route_names::name);
         let on_route = |index: usize| allow::on_path(written, under_in_any_case, &written.routes[index].path);
         let condition = Some(route.map_or(ALWAYS, on_route));
         // An empty limit doesn't compile, so an invalid text can't lift it.

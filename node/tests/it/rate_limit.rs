@@ -4,12 +4,13 @@ mod together;
 
 use std::time::Instant;
 
+use octelium_api::control::{ListRateLimitsRequest, RateLimitSelector, ResetRateLimitsRequest};
 use serde_json::{Value, json};
 
 use crate::support::{
     cluster::Cluster,
     http::get,
-    manifest::{only, rule, service},
+    manifest::{only, resource, rule, service},
     until,
     upstream::Upstream,
 };
@@ -212,8 +213,6 @@ async fn p_g06_keys_conditions_and_phases_say_who_is_counted() {
 /// Who stands where is told with names, and a counter that is reset begins afresh, although nodes took it for used up.
 #[tokio::test]
 async fn counters_are_listed_by_name_and_reset() {
-    use octelium_api::control::{ListRateLimitsRequest, RateLimitSelector, ResetRateLimitsRequest};
-
     let (cluster, upstream) = (Cluster::start().await, Upstream::ok().await);
     let long = plugin("per-minute", json!({ "limit": 4, "window": { "seconds": 60 }, "key": { "perUser": true } }));
     cluster.api.apply(&[service("limited", &upstream.url(), with(json!([long])))]).await;
@@ -249,4 +248,40 @@ async fn counters_are_listed_by_name_and_reset() {
     assert_eq!(statuses(&cluster, "limited", "/", &alice, 5).await, [200, 200, 200, 200, 429], "as at first");
     assert_eq!(reset(RateLimitSelector::default(), true).await.unwrap(), 2);
     assert_eq!(statuses(&cluster, "limited", "/", &alice, 5).await, [200, 200, 200, 200, 429]);
+}
+
+#[tokio::test]
+async fn a_count_follows_its_route() {
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::ok().await;
+    let alice = cluster.api.caller("alice").await;
+    let publish = async |paths: &[&str]| {
+        let routes = Vec::from_iter(paths.iter().map(|path| json!({ "path": path, "rateLimit": "1/month" })));
+        let spec = json!({ "upstream": upstream.url(), "allow": { "loggedIn": true }, "routes": routes });
+        cluster.api.apply(&[resource("Service", "api", spec)]).await;
+    };
+    let check = async |path: &str, status: u16, number: usize| {
+        let answer = cluster.call(&get("api", path).token(&alice)).await;
+        let name = answer.header("ratelimit").unwrap().split(';').next().unwrap();
+        assert_eq!((answer.status, name), (status, &*format!("\"route-{number}-rate-limit\"")), "{path}");
+    };
+
+    publish(&["/cheap", "/dear"]).await;
+    check("/cheap", 200, 0).await;
+    check("/dear", 200, 1).await;
+    publish(&["/dear"]).await;
+    check("/dear", 429, 1).await;
+    publish(&["/new", "/DEAR/"]).await;
+    check("/new", 200, 2).await;
+    check("/dear", 429, 1).await;
+    publish(&["/dear", "/new", "/cheap"]).await;
+    for (path, number) in [("/cheap", 0), ("/dear", 1), ("/new", 2)] {
+        check(path, 429, number).await;
+    }
+
+    let selector = RateLimitSelector { plugin: "route-1-rate-limit".to_owned(), ..RateLimitSelector::default() };
+    let request = ResetRateLimitsRequest { selector: Some(selector), all: false };
+    assert_eq!(cluster.api.control().reset_rate_limits(request).await.unwrap().into_inner().count, 1);
+    until("the reset", async || (statuses(&cluster, "api", "/dear", &alice, 1).await == [200]).then_some(())).await;
+    check("/cheap", 429, 0).await;
 }

@@ -38,6 +38,7 @@ mod people;
 mod prices;
 mod proposal;
 mod quota;
+mod rate_limits;
 mod routes;
 mod rule_texts;
 pub mod search;

@@ -33,6 +33,9 @@ impl Plan {
                     if self.violations.is_empty() {
                         admission::derive_statuses(service, put.before.as_ref().map(|stored| &stored.object));
                     }
+                    if let Some(Object::Service(before)) = put.old() {
+                        long_form::rate_limit::route_names::remember(before, service);
+                    }
                     if let Err(message) = self.derive_service(service) {
                         self.violations.push(Violation::at(format!("{path}spec.port"), message));
                     }

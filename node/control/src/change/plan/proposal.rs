@@ -151,6 +151,7 @@ impl Plan {
         self.warn_of_exchanges(&mut of_names);
         self.warn_of_traps(&mut of_names);
         self.warn_of_marks(&mut of_names);
+        self.warn_of_rate_limits(&mut of_names);
         self.warn_of_closed_providers(&mut of_names);
         self.warn_of_model_names(&mut of_names);
         self.warn_of_coverage(&mut of_names);
