@@ -29,7 +29,7 @@ use octelium_consensus::{boot_time_ns, state::grants::CounterDigest};
 use octelium_http::buffer_pool;
 
 pub use octelium_plugins::{
-    rate_limit::Token,
+    rate_limit::{KeyLimit, Token},
     shadow::{SUFFIX as SHADOW_SUFFIX, counter_name},
 };
 pub use shares::Owner;
@@ -122,7 +122,7 @@ impl CounterId {
 /// What a counter counts, for display: its id doesn't tell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CounterName {
-    /// The uid of the Service.
+    /// The uid of the Service. It is empty for a key's own limit.
     pub service_uid: Arc<str>,
     /// The plugin.
     pub plugin: Arc<str>,

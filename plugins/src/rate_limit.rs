@@ -1,5 +1,7 @@
 //! Rate limits: whose requests are counted together, whether this one may go on, and what its caller is told.
 
+mod of_key;
+
 use std::{borrow::Cow, collections::HashMap, future::poll_fn, net::IpAddr, sync::Arc, task::Poll, time::Duration};
 
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -15,6 +17,7 @@ use octelium_http::{Code, FixedResponse, Rejection};
 use octelium_policy::{EvalError, Expression, Reads, Value};
 use uuid::Uuid;
 
+pub use self::of_key::KeyLimit;
 use crate::{
     Answer, Call, Caller, Effects, Host, Plugin, RequestView, Responding, ResponseStep, Settings, Source, Spent,
     Verdict,
@@ -47,6 +50,8 @@ pub struct RateLimit {
     pub(crate) key: Key,
     /// Whether it only records what it would do.
     pub is_shadow: bool,
+    /// Whether it is an API key's, which has one count for all Services.
+    pub is_of_key: bool,
     /// Whether requests go on while nobody can say if the limit is reached.
     pub allows_unavailable: bool,
     /// Whether each node then enforces its own part of the limit.
@@ -277,6 +282,7 @@ impl PluginType for RateLimit {
             mode,
             key,
             is_shadow,
+            is_of_key: false,
             allows_unavailable: block.on_unavailable() == rate_limit::OnUnavailable::Allow,
             has_parts: block.on_unavailable() == rate_limit::OnUnavailable::Local,
             policy: HeaderValue::from_str(&policy)

@@ -11,6 +11,7 @@ use octelium_api::{
     name, scope,
 };
 use octelium_consensus::State;
+use octelium_plugins::rate_limit::KeyLimit;
 use uuid::Uuid;
 
 use super::entry::{CredentialState, Rendered};
@@ -36,11 +37,15 @@ pub fn state_of(state: &State, object: &Object) -> CredentialState {
         *service = name::canonical_service(service);
     }
 
+    let has_rate_limit = !spec.rate_limit.is_empty();
+    let rate_limit = has_rate_limit.then(|| KeyLimit::new(object.uid(), &spec.rate_limit)).flatten();
+    let has_invalid_limit = has_rate_limit && rate_limit.is_none();
+
     let counted = status.as_ref().and_then(|status| Uuid::try_parse(&status.counted_session_uid).ok());
     CredentialState {
         is_key,
         is_imported: false,
-        is_off: spec.is_disabled || status.as_ref().is_some_and(|status| status.is_locked),
+        is_off: spec.is_disabled || has_invalid_limit || status.as_ref().is_some_and(|status| status.is_locked),
         expires_unix: spec.expires_at.map(|at| at.seconds),
         counted_session: counted.map(|uid| uid.as_u128()),
         payer: spec.payer.as_str().into(),
@@ -50,6 +55,7 @@ pub fn state_of(state: &State, object: &Object) -> CredentialState {
         is_without_roles: !scope::may_administer(spec, edition)
             || status.as_ref().is_some_and(|it| !it.scopes.is_empty()),
         scope: limits.map(Arc::new),
+        rate_limit: rate_limit.map(Arc::new),
         grants: if only_narrows { Box::default() } else { spec.grants.as_slice().into() },
         has_generated_rules: spec.scope != written.scope,
         has_own_user,

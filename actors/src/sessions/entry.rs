@@ -10,6 +10,7 @@ use octelium_api::{
     core::{self, Scope, device, session, user},
 };
 use octelium_consensus::Stored;
+use octelium_plugins::rate_limit::KeyLimit;
 use octelium_policy::{Policy, Reads};
 
 use super::{
@@ -115,6 +116,8 @@ pub struct CredentialState {
     pub is_key: bool,
     /// A key's scope, with the full names of its Services. `None` if its lists are empty.
     pub scope: Option<Arc<core::credential::spec::Scope>>,
+    /// A key's own rate limit.
+    pub rate_limit: Option<Arc<KeyLimit>>,
     /// Those of its `grants` that count.
     pub grants: Box<[String]>,
     /// Whether both were [read from rules](octelium_api::scope::as_data).

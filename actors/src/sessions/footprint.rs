@@ -13,6 +13,8 @@ use super::{SessionEntry, UserEntry};
 const DECODED_FACTOR: usize = 2;
 const VALUE_FACTOR: usize = 5;
 const POLICY_BYTES: usize = 2 << 10;
+/// A key's own rate limit, with its texts.
+const KEY_LIMIT_BYTES: usize = 1 << 10;
 /// A task's link, limit and layers of `ctx.session`.
 const TASK_BYTES: usize = 3 << 10;
 
@@ -36,7 +38,9 @@ impl SessionEntry {
             None => {
                 let scope = self.credential.scope.as_ref().map_or(0, |scope| scope.encoded_len());
                 let claims = self.bearer.as_ref().map_or(0, |bearer| bearer.claims_bytes);
-                of_resource(self.session.stored()) + of_policies(&self.policies) + VALUE_FACTOR * (scope + claims)
+                let limit = self.credential.rate_limit.as_ref().map_or(0, |_| KEY_LIMIT_BYTES);
+                let values = VALUE_FACTOR * (scope + claims);
+                of_resource(self.session.stored()) + of_policies(&self.policies) + values + limit
             }
         };
         size_of::<Self>() + device + rest

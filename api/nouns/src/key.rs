@@ -56,12 +56,13 @@ const SCOPE: [Field; 4] = [
         .joint(),
 ];
 
-const FIELDS: [Field; 8] = [
+const FIELDS: [Field; 9] = [
     Field::new("user", "Acts as", "USER", "The existing User that the key acts as, by name or address. Default: a new one with the key's name")
         .of(Type::Name(Kind::User)).at("spec.user").fixed(),
     people::groups("group", "Groups", "The Groups of the User that is made for the key")
         .at("spec.groups").excludes(&["user"]).rare().reads(|draft, _| Some(own_user(draft)?.wanted("group"))).writes(write_groups),
     budget::OWN,
+    Field { help: "The most requests with the key, at all Services together, such as `100/minute`", ..crate::service::RATE_LIMIT }.at("spec.rateLimit").rare(),
     Field { help: "Policies beside those of the User. Their DENY rules narrow what the key can do. In edition 2, their ALLOW rules count only if the User was made for the key", ..POLICIES },
     Field::new("payer", "Paying Group", "GROUP", "Which of the User's Groups pays for the key's requests to models").of(Type::Name(Kind::Group)).at("spec.payer").rare(),
     Field::new("team", "Only for the team", "TEAM", "Work for only this one of the User's teams: the key reaches its own and shared Services, and it pays").of(Type::Team).at("spec.team").writes(write_team).rare(),

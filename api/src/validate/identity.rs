@@ -82,10 +82,16 @@ pub(super) fn credential(spec: &credential::Spec, now: SystemTime, report: &mut 
         ("spec.withoutRoles", spec.without_roles),
         ("spec.scope", spec.scope.is_some()),
         ("spec.grants", !spec.grants.is_empty()),
+        ("spec.rateLimit", !spec.rate_limit.is_empty()),
     ] {
         if is_set && spec.r#type != credential::spec::Type::ApiKey as i32 {
             report.add(path, "applies only to an API_KEY");
         }
+    }
+    if !spec.rate_limit.is_empty()
+        && let Err(message) = crate::long_form::rate_limit::parse(&spec.rate_limit)
+    {
+        report.add("spec.rateLimit", message);
     }
     if spec.max_authentications > AUTHENTICATIONS_MAX {
         report.add(

@@ -639,6 +639,7 @@ pub(crate) async fn serve(
     if cx.routes.may_meter(route) {
         Box::pin(metering::admit(cx, exchange)).await?;
     }
+    plugins::limit_key(cx, exchange).await?;
     // A copy that a cache sends has no record.
     let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
     if !(selected.is_empty() && shadows.is_empty()) {

@@ -1,5 +1,6 @@
 //! Rate limits as callers meet them.
 
+mod callers;
 mod together;
 
 use std::time::Instant;

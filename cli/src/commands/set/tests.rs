@@ -55,7 +55,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "key",
         "service=ai expire-at=1970-02-01",
         "service=ai,b.team expire-at=1970-03-01T00:00:00Z model=a* tool=t administer=true \
-      group=g budget=5/day policy=p payer=g team=t without-roles=true",
+      group=g budget=5/day rate-limit=5/second policy=p payer=g team=t without-roles=true",
     ),
     ("key", "user=ann expire-in=1d", "user=bob"),
     (

@@ -11,7 +11,7 @@ use std::{
 
 use octelium_actors::{
     Views,
-    rate_limiter::{CounterId, SHADOW_SUFFIX, counter_name},
+    rate_limiter::{CounterId, KeyLimit, SHADOW_SUFFIX, counter_name},
     router::Routes,
 };
 use octelium_api::{
@@ -398,6 +398,7 @@ impl Selector {
         match key.split_once(':') {
             Some(("secret", key)) => format!("secret:{}", Self::readable(state, key)),
             Some(("user", uid)) => format!("user:{}", name_of(state, Kind::User, uid)),
+            Some(("key", uid)) => format!("key:{}", name_of(state, Kind::Credential, uid)),
             Some(("session", hex)) => {
                 let uid = Uuid::try_parse(hex).map_or_else(|_| hex.to_owned(), |uid| uid.to_string());
                 let rotated = state.rows_with_term(Kind::Credential, Term::CountedAs(&uid)).next();
@@ -413,7 +414,8 @@ impl Selector {
         self.uid.is_none() && self.plugin.is_empty() && self.key.is_empty()
     }
 
-    /// A team has the counters of its Services. It sees the Budgets that limit it, but can empty only its own.
+    /// A team has the counters of its Services. It sees the Budgets that limit it, but can empty only its own. It only sees
+    /// the counters of its keys.
     fn is_in_scope(&self, state: &State, named: &Named) -> bool {
         let real = |name: &str| name.trim_end_matches(SHADOW_SUFFIX).to_owned();
         match budget::name_of(&named.plugin).filter(|_| named.service_uid.is_empty()) {
@@ -421,6 +423,9 @@ impl Selector {
             Some(name) => {
                 let team = self.routes.budgets.get(&real(name)).and_then(|budget| budget.limited_team());
                 matches!(&self.scope, Scope::Teams(own) if team.is_some_and(|team| own.contains(team)))
+            }
+            None if named.plugin == KeyLimit::NAME && named.service_uid.is_empty() => {
+                !self.is_for_change && self.scope.has(&Self::readable(state, &named.key))
             }
             None if named.shared_as.is_empty() => self.scope.has(&name_of(state, Kind::Service, &named.service_uid)),
             None => self.scope.has(&real(&named.shared_as)),

@@ -1,6 +1,6 @@
 //! Takes a request's tokens of rate limits, and gives them back if another limit refuses it.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{cell::RefCell, pin::pin, sync::Arc};
 
 use octelium_actors::{
     rate_limiter::{Admission, Attempt, CounterId, CounterName, Rule, SpendError, Token, Waiter},
@@ -13,10 +13,11 @@ use octelium_plugins::{
 };
 
 use crate::{
-    Proxy,
+    Proxy, RouteContext,
+    decision::in_flight,
     exchange::{Exchange, Request},
     observe::telemetry::timeline::Operation,
-    respond::Code,
+    respond::{Code, Rejection},
 };
 
 /// Only a batch spends so many, one for each of its lines and limits.
@@ -61,6 +62,25 @@ fn give_back(proxy: &Proxy, Receipt { counter, token }: Receipt) {
         Token::Leased { .. } | Token::Part { .. } => proxy.views.limiter.refund(counter, token),
         Token::Local { .. } | Token::Smooth { .. } => proxy.local_limits.refund(counter, token),
     }
+}
+
+/// Counts a request in the rate limit of its API key, if that has one.
+#[inline]
+pub(crate) async fn limit_key(cx: RouteContext<'_>, exchange: &mut Exchange) -> Result<(), Rejection> {
+    let Some(of_key) = exchange.disclosed_session().and_then(|session| session.credential.rate_limit.as_ref()) else {
+        return Ok(());
+    };
+    // The request that has caused this one was counted.
+    if exchange.request.tool.is_some() || exchange.outcome.is_background {
+        return Ok(());
+    }
+
+    let of_key = Arc::clone(of_key);
+    let (guard, watched, effects) = exchange.guarded();
+    let asker = (watched.request, watched.caller.map(|caller| &caller.session));
+    let spending = pin!(spend(cx.proxy, cx.route, asker, &of_key.limit, &of_key.key));
+    let spent = in_flight::until_revoked(guard, watched, spending).await?;
+    of_key.enforce(spent, effects)
 }
 
 /// Takes a token of each limit, or of none.
@@ -148,6 +168,7 @@ async fn take(
 
     let owner = || super::owner(route, session, request).of_shadow(limit.is_shadow);
     let counter = match limit.mode {
+        Mode::Strict if limit.is_of_key => CounterId::new("", &limit.counter, key, limit.window),
         Mode::Strict => CounterId::new(&route.reference.uid, &limit.counter, key, limit.window),
         Mode::Local | Mode::Smooth(_) | Mode::Concurrent => {
             CounterId::local(&route.reference.uid, &limit.counter, key, limit.window)
@@ -162,13 +183,17 @@ async fn take(
         Mode::Local => proxy.local_limits.spend(counter, limit.limit, limit.window, owner),
         Mode::Strict => {
             let limiter = &proxy.views.limiter;
-            let rule = Rule { limit: limit.limit, window: limit.window, revision: route.revision };
+            let revision = session.filter(|_| limit.is_of_key).map_or(route.revision, |session| session.index);
+            let rule = Rule { limit: limit.limit, window: limit.window, revision };
             if limit.has_parts
                 && let Err(refusal) = limiter.check_part(counter, rule)
             {
                 Err(refusal)
             } else {
-                let name = || CounterName { owner: owner(), ..CounterName::new(&route.uid, &limit.counter, key) };
+                let name = || {
+                    let service_uid = if limit.is_of_key { Arc::from("") } else { route.uid.clone() };
+                    CounterName { owner: owner(), ..CounterName::new(&service_uid, &limit.counter, key) }
+                };
                 let result = match limiter.attempt(counter, rule, name) {
                     Ok(Attempt::Admitted(admission)) => Ok(admission),
                     Ok(Attempt::Waits(waiter)) => match before_wait(&waiter) {

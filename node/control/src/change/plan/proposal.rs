@@ -122,6 +122,7 @@ impl Plan {
         requires.extend(self.check_tasks());
         requires.extend(self.check_allows(&mut of_names));
         self.check_grants_of_keys(&mut of_names);
+        self.check_rate_limits_of_keys();
         self.check_unguarded();
         self.check_prices(sealing);
         let of_documents = self.check_configs(sealing);

@@ -1,10 +1,29 @@
 //! Checks what a change does to the rate limits of routes, Groups and keys.
 
-use octelium_api::{Object, core::Service, level::Level, long_form::rate_limit::route_names};
+use octelium_api::{Kind, Object, core::Service, level::Level, long_form::rate_limit::route_names};
+use tonic::Code;
 
-use super::{Plan, Warnings};
+use super::{Plan, Put, Warnings, key};
+use crate::change::{rejection::Violation, rights::FORBIDDEN};
 
 impl Plan {
+    /// A key that administers can't change the rate limit that it has.
+    pub(super) fn check_rate_limits_of_keys(&mut self) {
+        let changes_own = |put: &&Put| {
+            let Some(old) = put.old().and_then(key::spec).filter(|old| !old.rate_limit.is_empty()) else {
+                return false;
+            };
+            let mut sessions = self.state.owned_by(Kind::Session, put.object.uid());
+            key::spec(&put.object).is_none_or(|new| new.rate_limit != old.rate_limit)
+                && sessions.any(|session| Some(session.object.uid()) == self.actor.session_uid())
+        };
+        let Some(path) = self.puts().find(changes_own).map(|put| format!("{}spec.rateLimit", put.path)) else { return };
+
+        let message = "a key can't change its own rate limit; log in instead";
+        self.violations
+            .push(Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) });
+    }
+
     pub(super) fn warn_of_rate_limits(&self, warnings: &mut Warnings) {
         for put in self.written_documents() {
             let Object::Service(service) = &put.object else { continue };

@@ -26,8 +26,9 @@ impl Rights {
         let (Some(caller), Some(team)) = (caller, state.team_of(user)) else { return Ok(()) };
         let sessions = caller.access.session.clone().zip(assumed(state, Arc::default(), user, true, Vec::new()));
         let Some((maker, key)) = sessions else { return Ok(()) };
-        if maker.scope_of_key().is_some() {
-            let message = "the key could do more than you, since your own key has a scope; log in instead";
+        if maker.scope_of_key().is_some() || maker.credential.rate_limit.is_some() {
+            let limit = if maker.scope_of_key().is_some() { "a scope" } else { "a rate limit" };
+            let message = format!("the key could do more than you, since your own key has {limit}; log in instead");
             return Err(Violation { reason: FORBIDDEN, ..Violation::coded(Code::PermissionDenied, path, message) });
         }
         let shared = team.spec.shared_services.iter().map(|shared| shared.name.as_str());

@@ -360,6 +360,11 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
                 format!("An administrator can lift the lock: `octeliumctl unlock namespace {team}`."),
             )
         }
+        Code::RateLimited if plugin == octelium_actors::rate_limiter::KeyLimit::NAME => (
+            Cause::RateLimit,
+            "The key's own rate limit is used up.".to_owned(),
+            "Wait for `Retry-After`, or raise the limit with `octeliumctl set key NAME --rate-limit`.".to_owned(),
+        ),
         Code::RateLimited => (
             Cause::RateLimit,
             format!("{} is used up.", the("rate limit")),
