@@ -35,6 +35,7 @@ impl Value {
                 upstream_auth: written.upstream_auth.clone(),
                 egress_overrides: written.egress_overrides.clone(),
                 rate_limit: written.rate_limit.clone(),
+                group_rate_limits: written.group_rate_limits.clone(),
                 allow: allow.clone(),
                 routes: routes.clone(),
                 require: require.clone(),

@@ -1,4 +1,4 @@
-//! `rateLimit`, `timeout` and `upstreamAuth` as they are written.
+//! `rateLimit`, `groupRateLimits`, `timeout` and `upstreamAuth` as they are written.
 
 use crate::{
     config::{self, DEFAULT},
@@ -14,6 +14,7 @@ use crate::{
 };
 
 pub(super) fn check(spec: &Spec, report: &mut Report) {
+    group_rate_limits(spec, report);
     for field in rate_limit::fields(spec) {
         let mut rules = spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.rules);
         if let Err(message) = rate_limit::parse(field.text) {
@@ -46,6 +47,24 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
 
 fn has_upstream(spec: &Spec) -> bool {
     super::any_upstream(spec).is_some() || routes::with_upstream(spec).next().is_some() || !spec.egress.is_empty()
+}
+
+fn group_rate_limits(spec: &Spec, report: &mut Report) {
+    let limits = &spec.group_rate_limits;
+    if !report.count("spec.groupRateLimits", limits.len(), rate_limit::GROUPS_MAX) {
+        return;
+    }
+    if spec.is_anonymous && !limits.is_empty() {
+        report.add("spec.groupRateLimits", "an anonymous Service knows no Groups; use `rateLimit`");
+    }
+
+    for (index, limit) in limits.iter().enumerate() {
+        let path = format!("spec.groupRateLimits[{index}].group");
+        report.plain_name(&path, &limit.group);
+        if limits[..index].iter().any(|earlier| earlier.group == limit.group) {
+            report.add(&path, format!("`{}` is given twice; a Group has one rate", limit.group));
+        }
+    }
 }
 
 pub(super) fn auth_fault(auth: &UpstreamAuth) -> Option<&'static str> {

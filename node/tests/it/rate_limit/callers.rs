@@ -13,7 +13,8 @@ use crate::{
     fixtures::teams::{key, token},
     support::{
         cluster::Cluster,
-        http::get,
+        http::{Call, get},
+        llm::person,
         manifest::{resource, service},
         until,
         upstream::Upstream,
@@ -69,4 +70,37 @@ async fn a_key_that_administers_cannot_raise_its_own_limit() {
     let raised = with_rate(&own.get_credential("acme").await, "2/hour");
     let refusal = own.try_apply(&raised.to_string()).await.unwrap_err();
     assert!(refusal.code() == Code::PermissionDenied && refusal.message().contains("its own rate limit"), "{refusal}");
+}
+
+#[tokio::test]
+async fn the_highest_rate_of_a_users_groups_replaces_that_of_the_service() {
+    let cluster = Cluster::start().await;
+    let upstream = Upstream::ok().await;
+    let api = &cluster.api;
+    let callers = [
+        (person(api, "none", &[]).await, "\"rate-limit\";q=2;w=3600"),
+        (person(api, "fay", &["free"]).await, "\"group-free\";q=1;w=3600"),
+        (person(api, "bea", &["free", "bulk"]).await, "\"group-bulk\";q=48;w=86400"),
+        (person(api, "pia", &["free", "pro", "bulk"]).await, "\"group-pro\";q=3;w=3600"),
+    ];
+    let rates = [("free", "1/hour"), ("pro", "3/hour"), ("bulk", "48/day")];
+    let rates = rates.map(|(group, rate)| json!({ "group": group, "rate": rate }));
+    let spec = json!({
+        "upstream": upstream.url(), "allow": { "loggedIn": true }, "routes": [{ "path": "/open", "isAnonymous": true }],
+        "rateLimit": "2/hour", "groupRateLimits": rates,
+    });
+    let only_groups = service("maps", &upstream.url(), json!({ "groupRateLimits": rates }));
+    api.apply(&[resource("Service", "geo", spec), only_groups]).await;
+
+    let policies = async |call: Call| {
+        let headers = cluster.call(&call).await.headers.into_iter();
+        Vec::from_iter(headers.filter(|(name, _)| name == "ratelimit-policy").map(|(_, policy)| policy))
+    };
+    for (token, policy) in &callers {
+        assert_eq!(policies(get("geo", "/").token(token)).await, [*policy]);
+    }
+    assert_eq!(policies(get("geo", "/open")).await, [callers[0].1], "an anonymous caller");
+    assert_eq!(statuses(&cluster, "geo", "/", &callers[3].0, 3).await, [200, 200, 429]);
+    assert_eq!(statuses(&cluster, "maps", "/", &callers[1].0, 2).await, [200, 429]);
+    assert!(policies(get("maps", "/").token(&callers[0].0)).await.is_empty());
 }

@@ -74,7 +74,7 @@ impl Plan {
         kubernetes::owner(service).and_then(|_| self.team(team::namespace_of(service)?))
     }
 
-    fn shows_to_author(&self, service: &Object, named: &Object) -> bool {
+    pub(super) fn shows_to_author(&self, service: &Object, named: &Object) -> bool {
         let name = named.name();
         let is_known_to = |team: Team<'_>| match named.kind() {
             Kind::Group => team::lists(team.spec).flat_map(|(_, list)| &list.groups).any(|it| it == name),

@@ -4,7 +4,7 @@ use octelium_api::{Kind, Object, core::Service, level::Level, long_form::rate_li
 use tonic::Code;
 
 use super::{Plan, Put, Warnings, key};
-use crate::change::{rejection::Violation, rights::FORBIDDEN};
+use crate::change::{rejection::Violation, rights::FORBIDDEN, rules};
 
 impl Plan {
     /// A key that administers can't change the rate limit that it has.
@@ -28,11 +28,25 @@ impl Plan {
         for put in self.written_documents() {
             let Object::Service(service) = &put.object else { continue };
             let before = if let Some(Object::Service(before)) = put.old() { Some(before) } else { None };
-            let found = self.routes_moved_for_older_nodes(before, service);
+            let mut found = self.routes_moved_for_older_nodes(before, service);
+            found.extend(self.unknown_groups(put));
             if !found.is_empty() {
                 warnings.entry(put.id()).or_default().extend(found);
             }
         }
+    }
+
+    /// A Group that the author can't see gets the same sentence as one that is missing.
+    fn unknown_groups(&self, put: &Put) -> Vec<String> {
+        let known = put.old().map(limited_groups).unwrap_or_default();
+        let is_shown =
+            |name: &str| self.by_name(Kind::Group, name).is_some_and(|it| self.shows_to_author(&put.object, it));
+
+        let mut groups = limited_groups(&put.object);
+        groups.retain(|name| !known.contains(name) && !is_shown(name));
+        let warning =
+            |name: &str| format!("spec.groupRateLimits: you can see no Group `{name}`, so check its spelling");
+        groups.into_iter().map(warning).collect()
     }
 
     /// Earlier releases name a route's counters by its position alone.
@@ -46,4 +60,9 @@ impl Plan {
         };
         moved.into_iter().map(warning).collect()
     }
+}
+
+fn limited_groups(service: &Object) -> Vec<&str> {
+    let limits = rules::service_spec(service).into_iter().flat_map(|spec| &spec.group_rate_limits);
+    limits.map(|limit| limit.group.as_str()).collect()
 }

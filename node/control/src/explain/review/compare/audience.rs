@@ -157,6 +157,7 @@ fn essence(route: &Route) -> Option<Spec> {
         *lists = Allow { logged_in: lists.logged_in, ..Allow::default() };
     }
     spec.rate_limit.clear();
+    spec.group_rate_limits.clear();
 
     if route.llm.is_none() && route.mcp.is_none() && openapi::block(&spec).is_none() {
         spec.upstream.clear();
