@@ -84,6 +84,7 @@ pub fn check(service: &Service) -> Result<Vec<models::Unpriced>, Vec<Violation>>
     pre_auth(service, &spec, &mut violations);
     let written = service.spec.as_ref().unwrap_or(&spec);
     long_form::as_written(written, &mut violations);
+    Metering::check(written, &mut violations);
     if long_form::adds_children(written) {
         // The faults of `spec.config` come first.
         let mut seen = std::collections::HashSet::new();
@@ -211,7 +212,6 @@ fn route_with(
     let mcp = mcp::service(spec, state, upstreams).map_err(|violation| violations.push(violation));
     let written = service.spec.as_ref().unwrap_or(spec);
     let metering = Metering::compile(written, openapi.as_ref().ok().and_then(Option::as_ref), state, &mut violations);
-    violations.extend(llm.as_ref().and_then(|_| Metering::refuse_beside_models(written)));
     // A Namespace's headers may change what the upstream answers.
     let cached = defaults::applied(service, namespace.map(|namespace| &namespace.object));
     let mut body = body(spec.config.as_ref().and_then(http_of));
@@ -242,7 +242,7 @@ fn route_with(
         anonymous: None,
         open_paths: None,
         closing_marks,
-        metering_filter: metering::Filter::of_route(name, metering.as_ref(), llm.is_some()),
+        metering_filter: metering::Filter::of_route(name, metering.as_ref(), spec.mode()),
         metering: metering.map(Box::new),
         aliases: Default::default(),
         policies: collected.policies,

@@ -9,8 +9,14 @@ use std::{
 };
 
 use octelium_api::{
-    core::service::{Spec, spec::PathRoute},
-    long_form::routes::{is_under, is_under_in_any_case, prefix},
+    core::service::{
+        Spec,
+        spec::{Mode, PathRoute},
+    },
+    long_form::{
+        self,
+        routes::{is_under, is_under_in_any_case, prefix},
+    },
     validate::Violation,
 };
 use octelium_consensus::State;
@@ -33,10 +39,10 @@ impl Filter {
         Self(services.into_iter().fold(0, |bits, name| bits | (1_u64 << (hasher.hash_one(name) % 63))))
     }
 
-    /// The set that stands for one Service. That of a Service of models is empty.
-    pub(super) fn of_route(name: &str, metering: Option<&Metering>, serves_models: bool) -> Self {
+    /// The set that stands for one Service. That of a Service of mode LLM is empty.
+    pub(super) fn of_route(name: &str, metering: Option<&Metering>, mode: Mode) -> Self {
         match metering {
-            _ if serves_models => Self(0),
+            _ if mode == Mode::Llm => Self(0),
             Some(metering) if metering.is_on || metering.has_deprecations() => Self(Self::OWN),
             _ => Self::of([name]),
         }
@@ -92,12 +98,19 @@ impl Metering {
         })
     }
 
-    /// Refuses the settings that a Service of models would ignore.
-    pub(super) fn refuse_beside_models(written: &Spec) -> Option<Violation> {
-        let fields = [("spec.price", !written.price.is_empty()), ("spec.metering", written.metering.is_some())];
-        let (path, _) = fields.into_iter().find(|(_, is_set)| *is_set)?;
+    /// Finds what [`Self::compile`] would, and the settings that a Service of mode LLM would ignore.
+    pub(super) fn check(written: &Spec, violations: &mut Vec<Violation>) {
+        if long_form::mode(written) != Mode::Llm {
+            terms(written, violations);
+            violations.extend(written.metering.as_ref().and_then(|block| free_statuses(&block.free_statuses).err()));
+            return;
+        }
+
         let message = "calls to models always count, at their models' prices; remove it, or set a target's `price`";
-        Some(Violation { path: path.to_owned(), message: message.to_owned() })
+        for (path, is_set) in [("spec.price", !written.price.is_empty()), ("spec.metering", written.metering.is_some())]
+        {
+            violations.extend(is_set.then(|| Violation { path: path.to_owned(), message: message.to_owned() }));
+        }
     }
 
     fn has_deprecations(&self) -> bool {
@@ -185,7 +198,7 @@ impl Routes {
     /// Whether all requests to a Service count in usage.
     pub fn meters(&self, route: &Route) -> bool {
         let is_on = route.metering.as_ref().is_some_and(|metering| metering.is_on);
-        is_on || route.llm.is_some() || self.budgets.lists_service(&route.reference.name)
+        is_on || route.mode == Mode::Llm || self.budgets.lists_service(&route.reference.name)
     }
 
     /// Whether some may, other than calls to models.
