@@ -34,9 +34,11 @@ impl Filter {
     /// Stands for the Services that have settings of their own. No name has this bit.
     const OWN: u64 = 1 << 63;
 
-    pub(super) fn of<'a>(services: impl IntoIterator<Item = &'a str>) -> Self {
+    /// The same set with these Services too.
+    pub(super) fn with(self, services: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        Self(services.into_iter().fold(0, |bits, name| bits | (1_u64 << (hasher.hash_one(name) % 63))))
+        let places = services.into_iter().map(|name| hasher.hash_one(name.as_ref()) % 63);
+        Self(places.fold(self.0, |bits, place| bits | (1_u64 << place)))
     }
 
     /// The set that stands for one Service. That of a Service of mode LLM is empty.
@@ -44,7 +46,7 @@ impl Filter {
         match metering {
             _ if mode == Mode::Llm => Self(0),
             Some(metering) if metering.is_on || metering.has_deprecations() => Self(Self::OWN),
-            _ => Self::of([name]),
+            _ => Self(0).with([name]),
         }
     }
 }

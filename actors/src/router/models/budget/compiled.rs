@@ -8,7 +8,7 @@ use std::{
 use arc_swap::{ArcSwapOption, Guard};
 use octelium_api::{
     Object,
-    budget::{Subject, counts_requests},
+    budget::{Subject, counts_requests, is_only_for_models},
     core::budget::Spec,
     name, team,
 };
@@ -33,6 +33,7 @@ pub struct CompiledBudget {
     pub is_shadow: bool,
     /// Whether its amounts are requests, and not dollars.
     pub counts_requests: bool,
+    pub(super) is_only_for_models: bool,
     pub(super) has_total: bool,
     pub(super) has_caps: bool,
     /// See [`super::TokenLimit::needs_cluster_prices`].
@@ -121,6 +122,7 @@ impl CompiledBudget {
             name,
             is_shadow: spec.is_shadow,
             counts_requests: counts_requests(spec),
+            is_only_for_models: is_only_for_models(spec),
             has_total: !spec.total.is_empty(),
             has_caps,
             needs_cluster_prices: needs_cluster_prices(spec),

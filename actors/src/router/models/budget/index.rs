@@ -74,7 +74,7 @@ pub struct Index {
     models: OrdMap<String, usize>,
     /// How often each Service is listed.
     services: OrdMap<String, usize>,
-    /// How many Budgets count requests, and how many of those list neither Services nor models.
+    /// How many Budgets count requests, and how many of those count them at every Service.
     of_requests: usize,
     of_all_requests: usize,
     /// The Services whose requests they may have metered.
@@ -163,7 +163,7 @@ impl Index {
         route: &Route,
         is_priced: bool,
     ) -> (&'a str, Vec<Selected<'a>>) {
-        let covers_model = &|budget: &CompiledBudget| budget.models().is_empty();
+        let covers_model = &|budget: &CompiledBudget| !budget.is_only_for_models;
         match is_priced {
             true => self.select_for(spender, route, covers_model, false),
             false => {
@@ -271,15 +271,16 @@ impl Index {
         count(&mut self.services, budget.services(), change);
         if budget.counts_requests {
             self.of_requests = self.of_requests.saturating_add_signed(change);
-            if budget.services().is_empty() && budget.models().is_empty() {
+            if budget.services().is_empty() && !budget.is_only_for_models {
                 self.of_all_requests = self.of_all_requests.saturating_add_signed(change);
             }
         }
-        if before != (self.services.len(), self.of_all_requests > 0) {
-            self.metered = match self.of_all_requests {
-                0 => Filter::of(self.services.keys().map(String::as_str)),
-                _ => Filter::ALL,
-            };
+        if self.of_all_requests > 0 {
+            self.metered = Filter::ALL;
+        } else if is_listed {
+            self.metered = self.metered.with(budget.services());
+        } else if before != (self.services.len(), false) {
+            self.metered = Filter::default().with(self.services.keys());
         }
 
         let own = vec![budget.subject_name.clone()];
