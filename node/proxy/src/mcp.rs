@@ -140,6 +140,10 @@ pub(crate) struct Report {
     pub upstream_duration: Option<Duration>,
     /// The ID that its server has given it.
     pub upstream_id: Option<Box<str>>,
+    /// Whether it continues a call that an earlier request has sent.
+    is_resumed: bool,
+    /// The HTTP status that stands for its server's response, once that has come.
+    status: Option<u16>,
 }
 
 /// The end of a response.
@@ -185,6 +189,11 @@ impl Call {
         let (mut report, outline) = (self.report.borrow_mut(), response.outline());
         report.upstream_duration = report.sent.map(|sent| sent.elapsed());
         (report.error_code, report.is_tool_error) = (response.error_code(), outline.is_error.raw() == b"true");
+        report.status = Some(match report.error_code {
+            Some(octelium_mcp::fault::INTERNAL_ERROR) => 500,
+            Some(_) => 400,
+            None => 200,
+        });
         report.result_type = outline.kind.text().filter(|kind| kind.len() <= 64).unwrap_or_default().into_owned();
     }
 
@@ -248,12 +257,19 @@ pub(crate) fn metered_as(call: &Call) -> Option<Cow<'_, str>> {
 }
 
 /// Whether a metered request that has [finished](finish) counts. Of a call that asks its client questions, only the last round does.
-pub(crate) fn is_served(call: &Call, exchange: &Exchange) -> bool {
+pub(crate) fn is_served(call: &Call, Exchange { request, outcome, .. }: &Exchange) -> bool {
     let report = call.report.borrow();
-    let is_refused = report.failure.is_some() || exchange.outcome.refused_request.is_some();
-    let counts_errors = exchange.request.route.as_ref().is_some_and(|route| route.counts_status(500));
-    let has_failed = report.error_code == Some(octelium_mcp::fault::INTERNAL_ERROR) && !counts_errors;
-    report.sent.is_some() && !is_refused && !has_failed && report.result_type != "input_required"
+    if report.failure.is_some() || outcome.refused_request.is_some() || report.result_type == "input_required" {
+        return false;
+    }
+    // Once the server has responded, a caller gains nothing by letting the stream stall or break.
+    if let Some(status) = report.status {
+        return request.route.as_ref().is_some_and(|route| route.counts_status(status));
+    }
+
+    let is_own = outcome.is_from_plugin || outcome.config.as_ref().is_some_and(|config| config.direct.is_some());
+    let is_cut = outcome.rejection.as_ref().is_some_and(|rejection| rejection.code.status().is_server_error());
+    (report.sent.is_some() || report.is_resumed || is_own) && !is_cut
 }
 
 /// Answers an allowed request.

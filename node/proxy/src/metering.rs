@@ -11,10 +11,13 @@ use futures_util::future::LocalBoxFuture;
 use octelium_actors::{
     budgets::{Claim, Hold, Refused},
     router::{
-        Route,
+        Route, Routes,
         deprecation::Deprecation,
         metering::Terms,
-        models::{TokenLimit, budget::Spender},
+        models::{
+            TokenLimit,
+            budget::{Selected, Spender},
+        },
     },
     usage::{self, Names, Sums},
 };
@@ -27,6 +30,7 @@ use tokio::time::timeout;
 use crate::{
     Now, Proxy, RouteContext,
     budgets::{self, Demand, Limits, Standing},
+    decision::openapi::Tool,
     exchange::{Exchange, Request},
     grpc,
     inbound::readings,
@@ -123,6 +127,13 @@ fn claim<'a>(route: &'a Route, limit: &TokenLimit, key: &'a str, amount: u64, un
     }
 }
 
+/// The Budgets in requests that have counted the call of a tool. Its request to the API is no second one.
+fn quotas_of_call<'a>(tool: &'a Tool, routes: &'a Routes) -> Vec<Selected<'a>> {
+    let Some(route) = routes.service(&tool.service) else { return Vec::new() };
+    let session = tool.caller.as_ref().map(|caller| &*caller.session);
+    routes.budgets.select_for_api(Spender::of(session, route, &tool.name), route, false).1
+}
+
 /// Reserves from all of a request's Budgets or from none, if it is metered.
 pub(crate) async fn admit(cx: RouteContext<'_>, exchange: &mut Exchange) -> Result<(), Rejection> {
     let RouteContext { proxy, route, routes } = cx;
@@ -135,7 +146,11 @@ pub(crate) async fn admit(cx: RouteContext<'_>, exchange: &mut Exchange) -> Resu
     // Whoever shows a token at an anonymous route could have left it out.
     let session = exchange.disclosed_session().map(AsRef::as_ref);
     let spender = Spender::of(session, route, item.operation);
-    let (group, selected) = routes.budgets.select_for_api(spender, route, item.price > 0);
+    let (group, mut selected) = routes.budgets.select_for_api(spender, route, item.price > 0);
+    if let Some(tool) = &request.tool {
+        let counted = quotas_of_call(tool, routes);
+        selected.retain(|budget| !counted.contains(budget));
+    }
     if selected.is_empty() && item.deprecation.is_none() && !routes.meters(route) {
         return Ok(());
     }

@@ -215,7 +215,10 @@ pub(super) async fn call(client: &Client, server: &Server, tool: &str, message: 
     let (response, approval) = Box::pin(pipeline::of_tool(&client.proxy, &client.routes, exchange)).await;
     call.report.borrow_mut().approval = approval;
     let rejection = match response {
-        Ok(response) => return Ok(call.result(&result::of(client, document, response, is_safe, id).await)),
+        Ok(response) => {
+            call.report.borrow_mut().status = Some(response.status.as_u16());
+            return Ok(call.result(&result::of(client, document, response, is_safe, id).await));
+        }
         Err(rejection)
             if crate::decision::approval::is_told(rejection.code)
                 || crate::decision::marks::is_told(rejection.code)

@@ -197,6 +197,7 @@ pub(super) async fn resume(client: &Rc<Client>, request: &Message, state: State<
         let message = "the call of this `requestState` has ended; send the request again without it";
         return Err(client.call.invalid(Fault::new(INVALID_PARAMS, message)));
     }
+    client.call.report.borrow_mut().is_resumed = true;
     let mut abort = Abort(Some((client.clone(), task)));
     let (id, answer) = (String::from_utf8_lossy(&id), request.params().get("inputResponses").get(KEY));
     let answer = match answer.is_object() {
