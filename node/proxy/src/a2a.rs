@@ -64,9 +64,13 @@ impl Call {
 
     /// The method's name, if it has the agent work. Reading a task or the card is free.
     pub(crate) fn metered_as(&self) -> Option<&'static str> {
-        use octelium_a2a::Method::{SendMessage, SendStreamingMessage};
         let method = self.request.get()?.method;
-        matches!(method, SendMessage | SendStreamingMessage).then(|| method.name())
+        is_message(method).then(|| method.name())
+    }
+
+    /// Whether the agent has responded with an internal error.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.summary.borrow().error_code == Some(Fault::INTERNAL_ERROR)
     }
 
     /// The agent gets no other path, since its REST binding would take any ID.

@@ -390,7 +390,12 @@ impl Exchange {
                 ..self.request.copy()
             },
             caller: self.caller.take(),
-            outcome: Outcome { effects, endpoint: None, ..std::mem::replace(&mut self.outcome, for_figures) },
+            outcome: Outcome {
+                effects,
+                endpoint: None,
+                metered: None,
+                ..std::mem::replace(&mut self.outcome, for_figures)
+            },
             epoch: self.epoch,
             guard: None,
         }

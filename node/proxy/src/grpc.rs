@@ -82,6 +82,11 @@ impl Variant {
 }
 
 impl Call {
+    /// Whether its `grpc-timeout` is over.
+    pub(crate) fn is_overdue(self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
     /// Edits the headers for the upstream, which gets plain gRPC and the time that is left.
     pub(crate) fn set_upstream_headers(self, headers: &mut Headers) {
         Variant::Native.set_content_type(headers);

@@ -86,8 +86,7 @@ impl<'a> Item<'a> {
     /// `named` is the name that its protocol gives it, or empty.
     fn of(request: &'a Request, route: &'a Route, named: &'a str) -> Self {
         let terms = terms(request, route);
-        let operation = request.operation.zip(route.openapi.as_deref());
-        let operation = operation.map(|(number, api)| &*api.document.operations()[number].id);
+        let operation = request.operation().map(|(_, operation)| &*operation.id);
         let named = Some(named).filter(|name| !name.is_empty());
         let of_operation = || route.metering.as_ref()?.deprecation_of(request.operation?);
         Self {
@@ -110,8 +109,10 @@ fn terms<'a>(request: &Request, route: &'a Route) -> Option<&'a Terms> {
         return Some(written);
     }
 
+    // Some upstreams choose their handler before they decode the path.
     let readings = readings::others(request.path(), &request.target);
-    let others = readings.iter().map(|reading| metering.terms_at(&reading.path));
+    let paths = readings.iter().map(|reading| reading.path.as_str()).chain([request.escaped_path()]);
+    let others = paths.map(|path| metering.terms_at(path));
     Some(others.fold(written, |dearest, other| if other.price > dearest.price { other } else { dearest }))
 }
 
@@ -151,11 +152,16 @@ pub(crate) async fn admit(cx: RouteContext<'_>, exchange: &mut Exchange) -> Resu
         let counted = quotas_of_call(tool, routes);
         selected.retain(|budget| !counted.contains(budget));
     }
-    if selected.is_empty() && item.deprecation.is_none() && !routes.meters(route) {
+    let is_required = !selected.is_empty() || routes.meters(route);
+    if !is_required && item.deprecation.is_none() {
         return Ok(());
     }
 
     if proxy.views.clock.is_in_doubt() {
+        // A request that counts only because it is deprecated isn't worth a refusal.
+        if !is_required {
+            return Ok(());
+        }
         Box::pin(budgets::await_date(proxy)).await?;
     }
     let unix_nanos = proxy.views.clock.unix_nanos(Now::at(request.started).unix_nanos);
@@ -300,6 +306,19 @@ pub(crate) fn dispatch<'a>(
     exchange.outcome.metered.as_mut()?.dispatch(proxy)
 }
 
+/// The same for a plugin's response, unless that is a refusal. An authorization server may refuse with a redirect.
+#[inline]
+pub(crate) fn dispatch_answer<'a>(
+    proxy: &'a Proxy,
+    exchange: &'a mut Exchange,
+    response: &Response,
+) -> Option<LocalBoxFuture<'a, Result<(), Rejection>>> {
+    let metered = exchange.outcome.metered.as_mut()?;
+    let is_from_cache = exchange.outcome.effects.has_cache && response.headers.contains_key("age");
+    let is_served = is_from_cache || matches!(response.status.as_u16(), 200..300 | 304);
+    if is_served { metered.dispatch(proxy) } else { None }
+}
+
 /// Settles a request by its response, unless its protocol tells later whether it was served. Adds the headers for its caller.
 #[inline]
 pub(crate) fn respond(exchange: &mut Exchange, response: &mut Response) {
@@ -310,9 +329,11 @@ pub(crate) fn respond(exchange: &mut Exchange, response: &mut Response) {
 
 fn settle(exchange: &mut Exchange, response: &mut Response) {
     let Some(mut metered) = exchange.outcome.metered.take() else { return };
-    let counts = metered.verdict != Verdict::Free && counts(exchange, response);
-    metered.judge(if counts { Verdict::Counted } else { Verdict::Free });
+    if metered.verdict != Verdict::Free {
+        metered.judge(verdict(exchange, response));
+    }
 
+    let counts = metered.verdict != Verdict::Free;
     for Reservation { limit, amount, standing, .. } in &metered.reservations {
         let Some(Standing { left, reset }) = *standing else { continue };
         let left = if counts { left } else { left.saturating_add(*amount).min(limit.budget.limit) };
@@ -326,12 +347,27 @@ fn settle(exchange: &mut Exchange, response: &mut Response) {
     }
 }
 
-fn counts(Exchange { request, outcome, .. }: &Exchange, response: &Response) -> bool {
-    let is_failed_call = request.protocol.grpc().is_some() && grpc::status::has_server_error(&response.headers);
-    let status = if is_failed_call { 500 } else { response.status.as_u16() };
-    let is_own = outcome.is_from_plugin || outcome.config.as_ref().is_some_and(|config| config.direct.is_some());
-    let is_refused = outcome.rejection.is_some() || is_own && status >= 400;
-    !is_refused && request.route.as_ref().is_some_and(|route| route.counts_status(status))
+/// That of a request that was dispatched.
+fn verdict(exchange: &Exchange, response: &Response) -> Verdict {
+    let Exchange { request, outcome, .. } = exchange;
+    if let Some(rejection) = &outcome.rejection {
+        return if is_ended_by_caller(exchange, rejection.code) { Verdict::Presumed } else { Verdict::Free };
+    }
+
+    let status = if request.protocol.has_server_error(response) { 500 } else { response.status.as_u16() };
+    let is_direct = !outcome.is_from_plugin && outcome.config.as_ref().is_some_and(|config| config.direct.is_some());
+    let is_refused = is_direct && status >= 400;
+    let counts = !is_refused && request.route.as_ref().is_some_and(|route| route.counts_status(status));
+    if counts { Verdict::Counted } else { Verdict::Free }
+}
+
+/// A caller can end its own task, or set a short deadline, while the upstream works. That is no cheaper than leaving.
+fn is_ended_by_caller(Exchange { request, outcome, .. }: &Exchange, code: Code) -> bool {
+    match code {
+        Code::SessionRevoked | Code::SessionExpired => outcome.is_cut || request.protocol.is_call_sent(),
+        Code::RequestTimeout | Code::UpstreamClosed => request.protocol.grpc().is_some_and(grpc::Call::is_overdue),
+        _ => false,
+    }
 }
 
 impl Metered {

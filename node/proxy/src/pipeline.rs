@@ -645,7 +645,7 @@ pub(crate) async fn serve(
     if !(selected.is_empty() && shadows.is_empty()) {
         let answer = pin!(plugins::on_request(cx, exchange, (all, shadows), selected)).await?;
         if let Some(response) = answer {
-            if let Some(journaled) = metering::dispatch(cx.proxy, exchange).filter(|_| response.status.as_u16() < 400) {
+            if let Some(journaled) = metering::dispatch_answer(cx.proxy, exchange, &response) {
                 journaled.await?;
             }
             return Ok(response);

@@ -112,12 +112,21 @@ impl Protocol {
     /// Whether it is worth counting at a metered Service, and then its name in usage if the protocol has one.
     pub(crate) fn metered_as<'a>(&'a self, request: &'a Request) -> Option<Cow<'a, str>> {
         match self {
-            Self::Http => Some("".into()),
-            Self::Grpc(_) => Some(request.path().into()),
+            // A call of Connect is plain HTTP, and has a method too.
+            Self::Http | Self::Grpc(_) => Some(grpc::method(request).map_or("", |_| request.path()).into()),
             Self::Mcp(call) => mcp::metered_as(call),
             Self::A2a(call) => call.metered_as().map(Cow::Borrowed),
             // Its attempts are charged.
             Self::Llm(_) => None,
+        }
+    }
+
+    /// Whether a response has said that the server has failed, whatever its status.
+    pub(crate) fn has_server_error(&self, response: &Response) -> bool {
+        match self {
+            Self::Grpc(_) => grpc::status::has_server_error(&response.headers),
+            Self::A2a(call) => call.has_failed(),
+            Self::Http | Self::Llm(_) | Self::Mcp(_) => false,
         }
     }
 

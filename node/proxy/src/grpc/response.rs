@@ -77,9 +77,7 @@ fn failure(call: Call, exchange: &mut Exchange) -> Status {
     let no_status = || Rejection::new(Code::UpstreamMalformed, "the response ended without a grpc-status");
     let rejection = exchange.outcome.rejection.get_or_insert_with(no_status);
     // An upstream may reset the stream at the deadline, a moment before the timer here fires.
-    if matches!(rejection.code, Code::RequestTimeout | Code::UpstreamClosed)
-        && call.deadline.is_some_and(|deadline| deadline <= Instant::now())
-    {
+    if matches!(rejection.code, Code::RequestTimeout | Code::UpstreamClosed) && call.is_overdue() {
         *rejection = Rejection::new(Code::RequestTimeout, "the call's grpc-timeout is over");
     }
     let mut status = Status::of_refusal(rejection.code, exchange.request.id);

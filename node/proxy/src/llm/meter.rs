@@ -293,7 +293,9 @@ impl Meter {
         }
         let charge = self.estimator(Instant::now()).and_then(|estimator| estimator.charge(ending));
         let (Some(running), Some(charge), Some(account)) = (self.running.take(), charge, &self.account) else { return };
-        let used = self.budgets.iter_mut().filter_map(|held| held.take(charge.share(held)));
+        // However many attempts a call takes, it is one request.
+        let share = |held: &Held| if is_last || !held.limit.counts_requests() { charge.share(held) } else { 0 };
+        let used = self.budgets.iter_mut().filter_map(|held| held.take(share(held)));
         running.call.settle(charge.sums(is_last.into()), used);
         self.is_counted = is_last;
         let is_typical =

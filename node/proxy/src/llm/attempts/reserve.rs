@@ -43,7 +43,7 @@ impl Attempts {
     /// A ceiling relies on the context window, which a caller can enlarge with a header.
     fn note_long_context(&mut self) {
         let names_it = |betas: &[u8]| String::from_utf8_lossy(betas).to_ascii_lowercase().contains("context-1m");
-        if self.plan.limits.iter().any(|(limit, _)| limit.budget.is_ceiling)
+        if self.plan.limits.iter().any(|(limit, _)| limit.needs_bound())
             && self.exchange.request.headers.get_all("anthropic-beta").any(names_it)
         {
             let facts = self.plan.candidates.iter_mut().map(|candidate| &mut candidate.provider.facts);
