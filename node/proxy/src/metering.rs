@@ -19,6 +19,7 @@ use octelium_actors::{
             budget::{Selected, Spender},
         },
     },
+    sessions::SessionEntry,
     usage::{self, Names, Sums},
 };
 use octelium_api::usage::TEAM_PAYER;
@@ -194,7 +195,13 @@ pub(crate) async fn admit(cx: RouteContext<'_>, exchange: &mut Exchange) -> Resu
         let owed = metered.reservations.iter().filter_map(|it| Some((it.hold.as_ref()?, it.amount)));
         metered.call = Some(proxy.views.usage.begin(names, metered.sums(Verdict::Presumed), owed));
         if !shadows.is_empty() {
-            let trials: Vec<_> = shadows.into_iter().map(|(limit, key)| (item.amount_in(&limit), limit, key)).collect();
+            let trial = |(limit, key): (Arc<TokenLimit>, Rc<str>)| shadow::Trial {
+                needed: item.amount_in(&limit),
+                is_hidden: limit.is_hidden(session, route, item.operation),
+                limit,
+                key,
+            };
+            let trials = shadows.into_iter().map(trial).collect();
             metered.counts = Some(shadow::start(cx, exchange, trials, unix_nanos));
         }
     }
@@ -217,8 +224,15 @@ impl Admission<'_> {
         claim(self.cx.route, limit, key, self.item.amount_in(limit), self.unix_nanos)
     }
 
+    /// An API has callers from outside. A total that isn't theirs would tell them how much business its owner does.
     fn is_hidden(&self, limit: &TokenLimit) -> bool {
-        limit.is_hidden(self.spender.session, self.cx.route, self.item.operation)
+        let Self { cx, spender, item, .. } = self;
+        let is_insider = |session: &SessionEntry| {
+            let own = || session.principal.team_at(cx.route, Some(item.operation)).map(|team| team.name);
+            limit.team.is_none() || limit.team.as_deref() == own()
+        };
+        let may_read = limit.is_personal || spender.session.is_some_and(is_insider);
+        !may_read || limit.is_hidden(spender.session, cx.route, item.operation)
     }
 
     fn reservation(&self, limit: &Arc<TokenLimit>, hold: Option<Hold>, standing: Standing) -> Reservation {

@@ -14,18 +14,28 @@ use crate::{
     plugins,
 };
 
-/// Each trial has the request's amount, a limit and the key of its account. Returns where the request notes whether it counts.
+/// What a request asks of one shadow.
+pub(super) struct Trial {
+    pub limit: Arc<TokenLimit>,
+    /// The key of its account.
+    pub key: Rc<str>,
+    pub needed: u64,
+    /// See [`TokenLimit::is_hidden`].
+    pub is_hidden: bool,
+}
+
+/// Returns where the request notes whether it counts.
 pub(super) fn start(
     RouteContext { proxy, route, .. }: RouteContext<'_>,
     exchange: &mut Exchange,
-    trials: Vec<(u64, Arc<TokenLimit>, Rc<str>)>,
+    trials: Vec<Trial>,
     unix_nanos: i64,
 ) -> Rc<Cell<bool>> {
     let owner = plugins::owner(route, exchange.session(), &exchange.request).of_shadow(true);
     let shadows = Shadows::of(proxy, exchange, route);
     let counts = Rc::new(Cell::new(false));
 
-    for (needed, limit, key) in trials {
+    for Trial { limit, key, needed, is_hidden } in trials {
         let name = limit.budget.plugin.trim_end_matches(SUFFIX).into();
         let proxy = proxy.clone();
         let route = route.clone();
@@ -40,7 +50,7 @@ pub(super) fn start(
                     None
                 }
                 Err(refused) => {
-                    let demand = Demand { limit: &limit, needed, is_hidden: false, unix_nanos };
+                    let demand = Demand { limit: &limit, needed, is_hidden, unix_nanos };
                     Some(refuse(&proxy, &demand, refused).0.into())
                 }
             }
