@@ -63,7 +63,8 @@ impl ErrorFormat {
 }
 
 /// Writes the body: what happened, and where the reason is found.
-fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
+fn explain(response: &mut Response, rejection: &Rejection, id: &str, request: &Request) {
+    let code = rejection.code;
     let sentence: &str = match (code, &request.route) {
         // A name has no character that JSON or HTML would have to escape.
         (Code::UpstreamDisconnected, Some(route)) => &code.sentence().replace("SERVICE", &route.reference.name),
@@ -73,7 +74,7 @@ fn explain(response: &mut Response, code: Code, id: &str, request: &Request) {
     let ask = "For the reason, an administrator gives this decision ID to `octeliumctl why`";
     let (media_type, text) = match request.error_format {
         ErrorFormat::Text => ("text/plain; charset=utf-8", [name, ": ", sentence, " ", ask, ": ", id, "\n"].concat()),
-        ErrorFormat::Connect(kind) => return connect::explain(response, kind, code, request.id),
+        ErrorFormat::Connect(kind) => return connect::explain(response, kind, rejection, request.id),
         ErrorFormat::Json => (
             "application/json",
             format!("{{\"error\":\"{name}\",\"message\":\"{sentence} {ask}.\",\"decision\":\"{id}\"}}\n"),
@@ -201,12 +202,9 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
         {
             tell(&mut response, rejection, &message, &exchange.request)
         }
-        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => explain(
-            &mut response,
-            rejection.code,
-            str::from_utf8(id.as_flattened()).unwrap_or_default(),
-            &exchange.request,
-        ),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {
+            explain(&mut response, rejection, str::from_utf8(id.as_flattened()).unwrap_or_default(), &exchange.request)
+        }
     }
     response
 }

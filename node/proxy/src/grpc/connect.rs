@@ -8,7 +8,7 @@ use octelium_http::{Body, Response};
 use super::status::{self, Status};
 use crate::{
     exchange::{Id, Request},
-    respond::Code,
+    respond::Rejection,
 };
 
 /// Marks the last message of a stream, which says how it ended.
@@ -41,8 +41,8 @@ pub(super) fn is_get(request: &Request) -> bool {
 }
 
 /// Writes a refusal as the call's error.
-pub(crate) fn explain(response: &mut Response, kind: Kind, code: Code, id: Id) {
-    let Status { code, message } = Status::of_refusal(code, id);
+pub(crate) fn explain(response: &mut Response, kind: Kind, rejection: &Rejection, id: Id) {
+    let Status { code, message } = Status::of_rejection(rejection, id);
     let error = serde_json::json!({ "code": status::name(code).to_ascii_lowercase(), "message": message });
     let content_type = match kind {
         Kind::Unary => "application/json",

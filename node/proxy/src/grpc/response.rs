@@ -61,7 +61,8 @@ fn remove_status(headers: &mut Headers) {
 
 /// The status for a response that isn't gRPC. The text of one that a configuration or a plugin made is its message.
 fn status_of(call: Call, exchange: &mut Exchange, response: &Response) -> Status {
-    if exchange.outcome.rejection.as_ref().is_some_and(|rejection| rejection.response.is_none()) {
+    let has_own_text = |rejection: &Rejection| rejection.response.is_none() || rejection.code == Code::BudgetExceeded;
+    if exchange.outcome.rejection.as_ref().is_some_and(has_own_text) {
         return failure(call, exchange);
     }
     let text = response
@@ -80,7 +81,7 @@ fn failure(call: Call, exchange: &mut Exchange) -> Status {
     if matches!(rejection.code, Code::RequestTimeout | Code::UpstreamClosed) && call.is_overdue() {
         *rejection = Rejection::new(Code::RequestTimeout, "the call's grpc-timeout is over");
     }
-    let mut status = Status::of_refusal(rejection.code, exchange.request.id);
+    let mut status = Status::of_rejection(rejection, exchange.request.id);
     if let (Code::UpstreamClosed | Code::BodyBroken, Some(Call { reset: Some(reset), .. })) =
         (rejection.code, exchange.request.protocol.grpc())
     {

@@ -1,11 +1,14 @@
 //! The status with which a call ends, and which one stands for an HTTP status or a refusal.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use octelium_http::Headers;
+use octelium_http::{Detail, Headers};
 use octelium_http1::shared::decimal;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 
-use crate::{exchange::Id, respond::Code};
+use crate::{
+    exchange::Id,
+    respond::{Code, Rejection},
+};
 
 pub(super) const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 pub(super) const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
@@ -99,6 +102,16 @@ impl Status {
             Code::RouteInvalid => Self { code: UNAVAILABLE, message },
             Code::RequestMalformed | Code::BodyBroken | Code::UpstreamMalformed => Self { code: INTERNAL, message },
             _ => Self::of_http(code.status(), message.as_bytes()),
+        }
+    }
+
+    /// The same, but that of a spent Budget says when it renews. Most clients show nothing but the message.
+    pub(super) fn of_rejection(rejection: &Rejection, id: Id) -> Self {
+        match (rejection.code, rejection.detail.as_deref()) {
+            (code @ Code::BudgetExceeded, Some(Detail::Advice(advice))) => {
+                Self::of_http(code.status(), format!("{}: {advice} (decision {id})", code.text()).as_bytes())
+            }
+            (code, _) => Self::of_refusal(code, id),
         }
     }
 
