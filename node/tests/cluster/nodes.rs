@@ -3,6 +3,7 @@
 mod budgets;
 pub mod clocks;
 mod lagging;
+mod metering;
 mod self_check;
 
 use std::{fs, sync::Arc};
