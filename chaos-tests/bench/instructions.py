@@ -3,7 +3,7 @@
 
 Scenarios:
     h1 tls h2 h2up grpc token short hosts llm     the default; as in compare/start.py, but HTTP/2 without TLS
-    defaults big rldeny luahdr                    as the rows of the benchmark's table
+    defaults metered big rldeny luahdr            as the rows of the benchmark's table
     key imported dialect      llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect
     short page                `upstream` and `allow` in edition 2, with a token; the same with `Origin` and `Referer` to translate
     tool toolplain            a tool call of 1 KiB through mode MCP, and through a plain Service
@@ -16,7 +16,7 @@ those on, a busy machine raises the count.
 
 Needs valgrind and, for h2, h2up and grpc, h2load. octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release).
 They must be built without `-C target-cpu`, as valgrind doesn't know all instructions. ACCESS_LOG names a file for access records, which
-are otherwise off, except in `defaults`. VALGRIND_OPTS passes options such as --cache-sim=yes.
+are otherwise off, except in `defaults` and `metered`. VALGRIND_OPTS passes options such as --cache-sim=yes.
 """
 import argparse
 import http.client
@@ -73,7 +73,7 @@ def tool_call(service: str) -> Scenario:
 USUAL_HEADERS = Scenario("h1").headers
 LONG_PROMPT = "word " * (2**21 // 5)
 SCENARIOS = {
-    **{name: Scenario(name) for name in ("h1", "tls", "short", "defaults", "luahdr")},
+    **{name: Scenario(name) for name in ("h1", "tls", "short", "defaults", "metered", "luahdr")},
     **{name: Scenario(name, headers=(), is_http2=True) for name in ("h2", "h2up")},
     **{name: chat(name) for name in ("llm", "key", "imported", "dialect")},
     "grpc": Scenario("grpc", path="/bench.Echo/Call", headers=("content-type: application/grpc", "te: trailers"), body=MESSAGE,

@@ -5,7 +5,7 @@
 
 The resources are applied by octeliumctl to a node on spare ports; the node that is measured starts on the same data directory.
 Prints nothing; octelium-node and octeliumctl are taken from OCTELIUM_BIN (default: target/release of this repository).
-PROCESSOR is the address of the external processor, for the scenario extproc.
+PROCESSOR is the address of the external processor, for the scenario extproc. CUSTOMERS is their number in the scenario metered (default: 1).
 """
 import json
 import os
@@ -17,6 +17,10 @@ import sys
 import time
 import urllib.parse
 import urllib.request
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+import customers
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 BIN = os.environ.get("OCTELIUM_BIN") or os.path.join(HERE, "..", "..", "..", "target", "release")
@@ -110,6 +114,8 @@ def resources(scenario, upstream):
     if scenario in SHORT_FORM:
         spec = {"upstream": f"http://{upstream}", "allow": {"groups": ["dev"]}}
         return identities([("good", ["dev"]), ("other", [])]) + [{"kind": "Service", "metadata": {"name": "default"}, "spec": spec}]
+    if scenario == "metered":
+        return customers.plan(upstream)
     if scenario == "bearer":
         return bearer(upstream)
     if scenario == "token":
@@ -217,7 +223,7 @@ def main():
     data = os.path.join(directory, "data")
     spare, spare_tls = free(), free()
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
-    edition = ["--edition", "2"] if scenario in SHORT_FORM else []
+    edition = ["--edition", "2"] if scenario in (*SHORT_FORM, "metered") else []
     first = subprocess.Popen(command(data, spare, spare_tls, "--access-log", "off", *edition))
     try:
         wait(spare, first, data)
@@ -227,6 +233,9 @@ def main():
             tokens(directory, data, spare, spare_tls)
         if scenario in WITH_KEY:
             api_key(directory, data, spare_tls, scenario == "imported")
+        if scenario == "metered":
+            keys = customers.add(Path(directory), spare_tls, int(os.environ.get("CUSTOMERS", "1")))
+            Path(directory, "tokens.json").write_text(json.dumps({"good": keys[0], "customers": keys}))
     finally:
         first.terminate()
         first.wait()
@@ -234,7 +243,7 @@ def main():
     more = ["--connections-max", "40000", "--connections-per-address-max", "40000", "--idle-timeout", "600s"]
     if certificate:
         more += ["--tls-certificate", certificate[0], "--tls-key", certificate[1]]
-    log = "stdout" if scenario == "defaults" else os.environ.get("ACCESS_LOG", "off")
+    log = "stdout" if scenario in ("defaults", "metered") else os.environ.get("ACCESS_LOG", "off")
     # For example valgrind.
     wrapper = os.environ.get("WRAPPER", "").split()
     run = [*wrapper, *command(data, port, tls_port, "--access-log", log, *more)]

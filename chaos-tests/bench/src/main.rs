@@ -38,7 +38,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The node's programs are taken from the directory OCTELIUM_BIN, or from beside this one.
 #[derive(Parser)]
 struct Options {
-    /// The rows of the table, separated by commas [default: all]
+    /// The rows of the table, separated by commas [default: all but metered100k]
     #[arg(long, group = "mode", value_delimiter = ',', value_parser = table::row_names())]
     rows: Vec<String>,
     /// Compare with the octelium-node and octeliumctl in this directory instead of the peers; of --llm, only `responses` does

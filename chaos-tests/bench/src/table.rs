@@ -27,9 +27,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let (setup, node, start) = (Setup::new()?, Program::Node(binaries()?), Instant::now());
     let baseline = options.baseline.clone().map(Program::Node);
     let mut lines = Vec::new();
-    for row in
-        rows::ROWS.iter().filter(|row| options.rows.is_empty() || options.rows.iter().any(|name| name == row.name))
-    {
+    for row in rows::ROWS.iter().filter(|row| row.is_among(&options.rows)) {
         let other = baseline.clone().unwrap_or(Program::Peer(row.peer));
         let figures = measure::row(row, [&node, &other], &setup, options).await;
         let line = report::Line { row, other, figures };

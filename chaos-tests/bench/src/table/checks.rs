@@ -2,18 +2,25 @@
 
 use std::{
     fs,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use super::{
     contender::Contender,
     peers::Peer,
     rows::{Kind, MANY, Row, bearer, get},
 };
-use crate::{client::PATIENCE, load::Pattern};
+use crate::{
+    client::{PATIENCE, Target},
+    load::Pattern,
+};
 
 const OK: &str = "http/1.1 200";
 
@@ -33,11 +40,26 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
         "ws" | "grpc" => {}
         "defaults" => {
             expect(&get("/logged", ""), &[OK, "x-upstream: bench"]).await?;
-            let (log, until) = (contender.directory.path().join("output.log"), Instant::now() + PATIENCE);
-            while !fs::read_to_string(&log)?.contains("/logged") {
-                ensure!(Instant::now() < until, "the request isn't in the access log");
-                sleep(Duration::from_millis(50)).await;
+            await_record(contender, "/logged").await?;
+        }
+        "metered" => {
+            let logged = requests[0].replace("/api/items", "/logged");
+            if contender.is_node {
+                expect(&logged, &[OK, "x-upstream: bench", r#""rate-limit";r="#, r#""monthly/per-user";r="#]).await?;
+                expect(&get("/api/items", ""), &["http/1.1 401"]).await?;
+                expect(&get("/api/items", &bearer(&tokens.forged)), &["http/1.1 401"]).await?;
+            } else {
+                expect(&logged, &[OK, "x-upstream: bench"]).await?;
             }
+            await_record(contender, "/logged").await?;
+
+            // A customer's first request of the month opens its account, which the row isn't about.
+            let mut connections = JoinSet::new();
+            for share in requests.chunks(requests.len().div_ceil(row.connections)) {
+                connections.spawn(send_each(target.clone(), share.to_vec()));
+            }
+            connections.join_all().await.into_iter().collect::<Result<()>>()?;
+            contender.add_responses(1 + requests.len());
         }
         "hosts" | "paths" => {
             for index in [0, MANY / 2, MANY - 1] {
@@ -97,6 +119,40 @@ pub async fn check(row: &Row, contender: &Contender) -> Result<()> {
             timeout(PATIENCE, closed).await.context("the connection stays open")??;
         }
         _ => _ = expect(&get("/headers", ""), &[OK, "x-upstream: bench", "x-forwarded-for"]).await?,
+    }
+    Ok(())
+}
+
+/// After the rounds, a node's usage and Budget must have each metered request exactly once, and its usage each customer.
+pub fn check_counts(row: &Row, contender: &Contender) -> Result<()> {
+    if row.scenario != "metered" || !contender.is_node {
+        return Ok(());
+    }
+    let mut command = Command::new("python3");
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/compare/customers.py")).arg(contender.directory.path());
+    command.arg(contender.tls_port.to_string());
+    command.args([contender.tokens.allowed.len(), contender.responses.get()].map(|count| count.to_string()));
+
+    let output = command.output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}
+
+async fn await_record(contender: &Contender, path: &str) -> Result<()> {
+    let log = contender.directory.path().join("output.log");
+    let until = Instant::now() + PATIENCE;
+    while !fs::read_to_string(&log)?.contains(path) {
+        ensure!(Instant::now() < until, "the request isn't in the access log");
+        sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
+async fn send_each(target: Target, requests: Vec<String>) -> Result<()> {
+    let mut connection = target.connect().await?;
+    for request in &requests {
+        let (status, _) = timeout(PATIENCE, connection.send(request)).await.context("no response")??;
+        ensure!(status == 200, "a customer's first request got status {status}");
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Starts a node or a peer for one row.
 
 use std::{
+    cell::Cell,
     env,
     fs::{self, File},
     net::SocketAddr,
@@ -26,6 +27,9 @@ use crate::{
     upstream,
 };
 
+/// The length of the keys in `compare/customers.py`.
+const KEY_CHARS: usize = 110;
+
 /// What all rows share.
 pub struct Setup {
     keys: TempDir,
@@ -46,6 +50,7 @@ impl Setup {
 /// What the configuration of one gateway depends on.
 pub struct Site<'a> {
     pub scenario: &'a str,
+    pub customers: usize,
     pub directory: &'a Path,
     /// Holds the files of [`keys`].
     pub keys: &'a Path,
@@ -84,7 +89,7 @@ impl Program {
                 command.args([site.plain.port().to_string(), site.tls.port().to_string(), site.upstream.to_string()]);
                 command.args([site.directory, &site.keys.join("tls.pem"), &site.keys.join("tls.pem.key")]);
                 command.env("OCTELIUM_BIN", binaries).env("PROCESSOR", site.processor.to_string());
-                command.env("JWKS", site.keys.join("jwks.json"));
+                command.env("JWKS", site.keys.join("jwks.json")).env("CUSTOMERS", site.customers.to_string());
                 Ok(command)
             }
         }
@@ -104,6 +109,9 @@ pub struct Contender {
     pub target: Target,
     pub tokens: Tokens,
     pub is_node: bool,
+    pub tls_port: u16,
+    /// The responses so far. Only the scenario `metered` counts all of them.
+    pub responses: Cell<usize>,
     /// Declared after the process, so that it is removed after that has ended.
     pub directory: TempDir,
 }
@@ -113,6 +121,7 @@ impl Contender {
         let directory = tempfile::tempdir()?;
         let site = Site {
             scenario: row.scenario,
+            customers: row.customers,
             directory: directory.path(),
             keys: setup.keys.path(),
             plain: free()?,
@@ -127,16 +136,35 @@ impl Contender {
             address: if row.is_tls { site.tls } else { site.plain },
             tls: row.is_tls.then(|| setup.tls.clone()),
         };
-        let until = Instant::now() + Duration::from_secs(60);
+        let until = Instant::now() + Duration::from_secs(60) + Duration::from_millis(10 * row.customers as u64);
         while TcpStream::connect(target.address).await.is_err() {
             ensure!(process.is_running() && Instant::now() < until, "it didn't start: {}", fs::read_to_string(&log)?);
             sleep(Duration::from_millis(20)).await;
         }
         let is_node = matches!(program, Program::Node(_));
-        let tokens =
-            if is_node && row.scenario == "token" { access_tokens(site.directory)? } else { setup.jwts.clone() };
-        Ok(Self { process, target, tokens, is_node, directory })
+        let tokens = match row.scenario {
+            "token" if is_node => access_tokens(site.directory)?,
+            "metered" => api_keys(&site, is_node)?,
+            _ => setup.jwts.clone(),
+        };
+        let tls_port = site.tls.port();
+        Ok(Self { process, target, tokens, is_node, tls_port, responses: Cell::new(0), directory })
     }
+
+    pub fn add_responses(&self, count: usize) {
+        self.responses.set(self.responses.get() + count);
+    }
+}
+
+/// The customers' keys. A peer takes any text for one.
+fn api_keys(site: &Site<'_>, is_node: bool) -> Result<Tokens> {
+    let allowed: Vec<String> = if is_node {
+        let mut tokens: serde_json::Value = serde_json::from_slice(&fs::read(site.directory.join("tokens.json"))?)?;
+        serde_json::from_value(tokens["customers"].take())?
+    } else {
+        (0..site.customers).map(|number| format!("{number:0KEY_CHARS$}")).collect()
+    };
+    Ok(Tokens { allowed, forged: "f".repeat(KEY_CHARS), ..Tokens::default() })
 }
 
 /// The tokens that the node has issued to `start.py`.

@@ -10,10 +10,11 @@ use anyhow::{Context, Result, ensure};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    checks::check,
+    checks::{check, check_counts},
     contender::{Contender, Program, Setup},
     h2load,
-    rows::{Kind, Row},
+    peers::Peer,
+    rows::{Kind, MANY, Row},
 };
 use crate::{
     Options,
@@ -45,8 +46,13 @@ pub async fn row(row: &Row, programs: [&Program; 2], setup: &Setup, options: &Op
         return Ok(figures);
     }
     let side = |index: usize| ["the node", "the peer"][index];
+    let with_fewer = Row { customers: MANY, ..*row };
+    let sides = match programs {
+        [node, Program::Peer(Peer::FewerCustomers)] => [(node, row), (node, &with_fewer)],
+        [node, other] => [(node, row), (other, row)],
+    };
     let mut contenders = Vec::new();
-    for (index, program) in programs.into_iter().enumerate() {
+    for (index, (program, row)) in sides.into_iter().enumerate() {
         contenders.push(Contender::start(program, row, setup).await.context(side(index))?);
         check(row, &contenders[index]).await.context(side(index))?;
     }
@@ -77,6 +83,9 @@ pub async fn row(row: &Row, programs: [&Program; 2], setup: &Setup, options: &Op
             }
         }
     }
+    for (index, contender) in contenders.iter().enumerate() {
+        check_counts(row, contender).context(side(index))?;
+    }
     Ok(figures)
 }
 
@@ -95,7 +104,11 @@ async fn window(row: &Row, contender: &Contender, length: Duration) -> Result<Wi
     let (requests, latency) = match row.kind {
         Kind::Http1(pattern) => {
             let is_paced = matches!(pattern, Pattern::Paced(_));
-            let (target, requests) = (contender.target.clone(), row.requests(&contender.tokens.allowed));
+            let target = contender.target.clone();
+            let mut requests = row.requests(&contender.tokens.allowed);
+            // A window is too short to reach all of many customers, so each connection goes on about where it has stopped.
+            let first = contender.responses.get() / row.connections % requests.len();
+            requests.rotate_left(first);
             // A script may shorten the body a little.
             let expected = Expected::BytesMin(row.body_bytes - 16);
             let load = Load { target, requests, connections: row.connections, pattern, expected }.start();
@@ -105,11 +118,12 @@ async fn window(row: &Row, contender: &Contender, length: Duration) -> Result<Wi
             if is_paced {
                 sleep(WARM_UP).await;
             }
-            load.take_latencies();
+            let before = load.take_latencies().len();
             sleep(if is_paced { length * LATENCY_FACTOR } else { length }).await;
             let mut latencies = load.take_latencies();
             mark()?;
-            load.stop().await?;
+            let after = load.stop().await?.len();
+            contender.add_responses(before + latencies.len() + after);
             latencies.sort_unstable();
             (latencies.len(), latencies.get(latencies.len() * 999 / 1000).copied().filter(|_| is_paced))
         }

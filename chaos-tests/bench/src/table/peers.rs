@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 
 use super::{contender::Site, rows::MANY};
 use crate::{client::SERVER_NAME, process::pinned};
@@ -14,6 +14,8 @@ pub enum Peer {
     Envoy,
     /// This program itself: see [`super::floor`].
     Floor,
+    /// The same build of the node, with [`MANY`] customers.
+    FewerCustomers,
 }
 
 impl Peer {
@@ -23,6 +25,7 @@ impl Peer {
             Self::HaProxy => "HAProxy",
             Self::Envoy => "Envoy",
             Self::Floor => "the floor",
+            Self::FewerCustomers => "1,000 customers",
         }
     }
 
@@ -34,6 +37,7 @@ impl Peer {
                 command.args(["--floor", &site.plain.to_string(), &site.upstream.to_string()]);
                 return Ok(command);
             }
+            Self::FewerCustomers => bail!("this peer is started as a node"),
             Self::Nginx => ("nginx.conf", nginx(program, site.scenario), &["-e", "stderr", "-c"]),
             Self::HaProxy => ("haproxy.cfg", haproxy(site)?, &["-db", "-f"]),
             Self::Envoy => (
@@ -89,6 +93,10 @@ fn nginx(program: &Path, scenario: &str) -> String {
         "rl" | "rllocal" | "smooth" => {
             ("limit_req_zone $http_x_api_key zone=z:16m rate=1000000r/s;", "limit_req zone=z burst=100000 nodelay;")
         }
+        "metered" => (
+            "limit_req_zone $http_authorization zone=z:16m rate=1000000r/s;",
+            "limit_req zone=z burst=100000 nodelay; access_log %DIRECTORY%/output.log;",
+        ),
         "rldeny" | "smoothdeny" => {
             ("limit_req_zone $http_x_api_key zone=z:16m rate=10r/s;", "limit_req zone=z burst=10 nodelay;")
         }

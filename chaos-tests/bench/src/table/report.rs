@@ -62,7 +62,7 @@ pub fn markdown(node: &Program, lines: &[Line], options: &Options) -> Result<Str
         let cells = line.figures.as_ref().map_or("failed | |".to_owned(), |figures| line.cells(figures));
         writeln!(text, "| `{}` | {} | {cells} |", line.row.name, line.row.title)?;
         let Ok(figures) = &line.figures else { continue };
-        if line.other != Program::Peer(Peer::Floor) {
+        if !matches!(line.other, Program::Peer(Peer::Floor | Peer::FewerCustomers)) {
             let peer = format!("{} {}", name(&line.other), version(&line.other)?);
             if !versions.contains(&peer) {
                 versions.push(peer);

@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::peers::Peer::{self, Envoy, Floor, HaProxy, Nginx};
+use super::peers::Peer::{self, Envoy, FewerCustomers, Floor, HaProxy, Nginx};
 use crate::{
     client::SERVER_NAME,
     load::Pattern::{self, KeepAlive, Paced, Reconnect, Rejected, WebSocket},
     upstream::{BODY_BYTES, WEBSOCKET_KEY},
 };
 
-/// The number of hosts, path rules and rate-limit keys.
+/// The number of hosts, path rules, rate-limit keys and customers.
 pub const MANY: usize = 1000;
 
 pub struct Row {
@@ -22,6 +22,8 @@ pub struct Row {
     pub connections: usize,
     pub body_bytes: usize,
     pub kind: Kind,
+    /// For the scenario `metered`: the Users whose keys come in turn.
+    pub customers: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,12 +44,27 @@ pub enum Kind {
 /// A row with the usual load, whose scenario has its name.
 const fn row(name: &'static str, peer: Peer, title: &'static str) -> Row {
     let kind = Kind::Http1(KeepAlive);
-    Row { name, title, peer, scenario: name, is_tls: false, connections: 64, body_bytes: BODY_BYTES, kind }
+    Row {
+        name,
+        title,
+        peer,
+        scenario: name,
+        is_tls: false,
+        connections: 64,
+        body_bytes: BODY_BYTES,
+        kind,
+        customers: 0,
+    }
 }
 
 /// A row whose gateways only forward.
 const fn plain(name: &'static str, peer: Peer, title: &'static str) -> Row {
     Row { scenario: "h1", ..row(name, peer, title) }
+}
+
+/// A row whose requests count in a Budget.
+const fn metered(name: &'static str, customers: usize, peer: Peer, title: &'static str) -> Row {
+    Row { scenario: "metered", customers, ..row(name, peer, title) }
 }
 
 #[rustfmt::skip]
@@ -84,6 +101,9 @@ pub const ROWS: &[Row] = &[
     row("rllocal", Nginx, "A `LOCAL` rate limit admits, 1,000 keys"),
     row("smooth", Nginx, "A `SMOOTH` rate limit admits, 1,000 keys"),
     Row { kind: Kind::Http1(Rejected), ..row("smoothdeny", Nginx, "A `SMOOTH` rate limit rejects") },
+    metered("metered", 1, Nginx, "An API key, a burst limit and a monthly Budget in requests, with the access log"),
+    metered("metered1k", MANY, Nginx, "The same with 1,000 customers in turn"),
+    metered("metered100k", 100 * MANY, FewerCustomers, "The same with 100,000 customers in turn"),
     Row { connections: 32, kind: Kind::Http1(Paced(4000)), ..plain("p999", Nginx, "Latency: p99.9 at 4,000 requests/s") },
     Row { kind: Kind::IdleMemory, ..plain("idle", HaProxy, "Memory: idle, with one Service") },
     Row { kind: Kind::IdleCpu, ..plain("idlecpu", Envoy, "CPU: idle, with one Service") },
@@ -93,6 +113,11 @@ pub const ROWS: &[Row] = &[
 ];
 
 impl Row {
+    /// Whether these names select it. No names select all rows but those that take minutes to set up.
+    pub fn is_among(&self, names: &[String]) -> bool {
+        if names.is_empty() { self.customers <= MANY } else { names.iter().any(|name| name == self.name) }
+    }
+
     /// The requests that the load sends in turn.
     pub fn requests(&self, tokens: &[String]) -> Vec<String> {
         let many = |request: fn(usize) -> String| (0..MANY).map(request).collect();
@@ -105,6 +130,7 @@ impl Row {
                 let count = if self.name == "jwtmany" { tokens.len() } else { 1 };
                 tokens[..count].iter().map(|token| get("/api/items", &bearer(token))).collect()
             }
+            "metered" => tokens.iter().map(|key| get("/api/items", &bearer(key))).collect(),
             "hdr" => vec![get("/api/items", "X-Drop-Me: 1\r\n")],
             "big" => vec![get(&format!("/bytes/{}", self.body_bytes), "")],
             "cache" => vec![get("/cacheable", "")],
