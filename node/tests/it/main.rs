@@ -40,6 +40,7 @@ mod loops;
 #[cfg(feature = "lua")]
 mod lua;
 mod mcp;
+mod metering;
 mod metrics;
 mod mirrors;
 mod namespace_defaults;
