@@ -42,7 +42,7 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Limits what requests to models may cost in a day, week or month, across
+          Limits the number or the cost of requests in a day, week or month, across
           Services and nodes. Since level 7.
         properties:
           spec:
@@ -68,7 +68,7 @@ spec:
                 items:
                   properties:
                     amount:
-                      description: US dollars for each period. Required.
+                      description: The amount for each period. Required.
                       nullable: true
                       x-kubernetes-preserve-unknown-fields: true
                     until:
@@ -134,16 +134,16 @@ spec:
                 type: string
               perEndUser:
                 description: >-
-                  US dollars for each end user that a User's requests name. It doesn't limit
-                  requests that name none.
+                  The amount for each end user that a User's calls to models name. It doesn't
+                  limit requests that name none.
                 nullable: true
                 x-kubernetes-preserve-unknown-fields: true
               perUser:
-                description: US dollars for each User. Anonymous callers count as one.
+                description: The amount for each User. Anonymous callers count as one.
                 nullable: true
                 x-kubernetes-preserve-unknown-fields: true
               services:
-                description: "Counts only requests to these Services. At most 100. Default: all Services with models."
+                description: "Counts only requests to these Services. At most 100. Default: all."
                 items:
                   type: string
                 nullable: true
@@ -155,7 +155,9 @@ spec:
                 nullable: true
                 properties:
                   amount:
-                    description: US dollars. Required. If it is raised within a period, the difference is added.
+                    description: >-
+                      In the Budget's `unit`. Required. If it is raised within a period, the
+                      difference is added.
                     nullable: true
                     x-kubernetes-preserve-unknown-fields: true
                   until:
@@ -167,10 +169,18 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               total:
                 description: >-
-                  US dollars for all requests together. Required, unless there is `perUser` or
+                  The amount for all requests together. Required, unless there is `perUser` or
                   `perEndUser`.
                 nullable: true
                 x-kubernetes-preserve-unknown-fields: true
+              unit:
+                description: "What its amounts are. Default: DOLLARS. Since level 28."
+                enum:
+                - UNIT_UNSET
+                - DOLLARS
+                - REQUESTS
+                nullable: true
+                type: string
               warnAt:
                 description: >-
                   Percentages, 1 to 100. Reaching one is logged and counted, once in each period.

@@ -526,6 +526,10 @@ spec:
                 description: "The Group that pays for requests to models, while the User is in it. Default: the User's payer. Since level 7."
                 nullable: true
                 type: string
+              rateLimit:
+                description: "API_KEY only: the most requests with it, at all Services together, like `100/minute`. Their own limits apply too. Since level 28."
+                nullable: true
+                type: string
               scope:
                 description: "API_KEY only. Default: all that its User may call. In edition 1, a key without it also administers. Since level 20."
                 nullable: true

@@ -500,6 +500,258 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              defaults:
+                description: Limits, CORS and headers for its Services. Since level 28.
+                nullable: true
+                properties:
+                  cors:
+                    description: As a Service's `config.http.cors`.
+                    nullable: true
+                    properties:
+                      allowClusterServices:
+                        description: "Trusts https origins under the cluster's own domain, with credentials. Default: false."
+                        nullable: true
+                        type: boolean
+                      allowCredentials:
+                        description: "Lets pages of other origins send cookies. Default: false."
+                        nullable: true
+                        type: boolean
+                      allowHeaders:
+                        description: "Value of `Access-Control-Allow-Headers`, names separated by commas, at most 2048 bytes. Default, and with `*`: the headers that were asked for."
+                        nullable: true
+                        type: string
+                      allowMethods:
+                        description: "Value of `Access-Control-Allow-Methods`, names separated by commas, at most 2048 bytes. Default, and with `*`: the method that was asked for."
+                        nullable: true
+                        type: string
+                      allowOriginPatterns:
+                        description: >-
+                          More origins, whose host is `*` or begins with `*.` for any labels, e.g.
+                          `https://*.example.com`. At most 64. Since level 12.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      allowOriginStringMatch:
+                        description: >-
+                          Origins that are allowed, as browsers send them, e.g.
+                          `https://app.example.com`, or `null`; `*` allows all. At most 64 of 256 bytes, none twice.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      exposeHeaders:
+                        description: "Value of `Access-Control-Expose-Headers`: which response headers pages can read. Names separated by commas, at most 2048 bytes."
+                        nullable: true
+                        type: string
+                      maxAge:
+                        description: "Value of `Access-Control-Max-Age`: for how many seconds a browser remembers the answer. At most nine digits."
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  header:
+                    description: Headers to add and remove, before those of each Service.
+                    nullable: true
+                    properties:
+                      addRequestHeaders:
+                        description: Set on requests to the upstream. At most 256.
+                        items:
+                          properties:
+                            append:
+                              description: "Adds a value beside those that are there. Default: false, they are replaced."
+                              nullable: true
+                              type: boolean
+                            eval:
+                              description: >-
+                                A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                value is invalid, the caller gets 502. At most 10000 bytes.
+                              nullable: true
+                              type: string
+                            keepIfEmpty:
+                              description: "As `omitIfEmpty`, but the headers that are there stay. Default: false. Since level 24."
+                              nullable: true
+                              type: boolean
+                            key:
+                              description: >-
+                                The header's name, at most 256 bytes. Those that frame a message or belong to
+                                the gateway are refused. Required.
+                              nullable: true
+                              type: string
+                            omitIfEmpty:
+                              description: "Sends no header if the expression makes an empty text. Without `append`, those that are there are still removed. Its text is trimmed, and need not be ASCII. Default: false. Since level 16."
+                              nullable: true
+                              type: boolean
+                            opa:
+                              description: >-
+                                A Rego module, package `octelium.eval`, whose rule `result` is the value, as
+                                with `eval`. At most 20000 bytes.
+                              nullable: true
+                              type: string
+                            requestID:
+                              description: "true: the value is the request's ID, as the upstream gets it in `X-Request-Id`. Since level 16."
+                              nullable: true
+                              type: boolean
+                            statusCodes:
+                              description: "In `addResponseHeaders`: only for responses with one of these statuses. At most 64. Default: all. Since level 16."
+                              items:
+                                type: integer
+                              nullable: true
+                              type: array
+                            value:
+                              description: "The header's value, as written: printable ASCII, at most 8192 bytes."
+                              nullable: true
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        nullable: true
+                        type: array
+                      addResponseHeaders:
+                        description: Set on responses to the caller. At most 256.
+                        items:
+                          properties:
+                            append:
+                              description: "Adds a value beside those that are there. Default: false, they are replaced."
+                              nullable: true
+                              type: boolean
+                            eval:
+                              description: >-
+                                A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                value is invalid, the caller gets 502. At most 10000 bytes.
+                              nullable: true
+                              type: string
+                            keepIfEmpty:
+                              description: "As `omitIfEmpty`, but the headers that are there stay. Default: false. Since level 24."
+                              nullable: true
+                              type: boolean
+                            key:
+                              description: >-
+                                The header's name, at most 256 bytes. Those that frame a message or belong to
+                                the gateway are refused. Required.
+                              nullable: true
+                              type: string
+                            omitIfEmpty:
+                              description: "Sends no header if the expression makes an empty text. Without `append`, those that are there are still removed. Its text is trimmed, and need not be ASCII. Default: false. Since level 16."
+                              nullable: true
+                              type: boolean
+                            opa:
+                              description: >-
+                                A Rego module, package `octelium.eval`, whose rule `result` is the value, as
+                                with `eval`. At most 20000 bytes.
+                              nullable: true
+                              type: string
+                            requestID:
+                              description: "true: the value is the request's ID, as the upstream gets it in `X-Request-Id`. Since level 16."
+                              nullable: true
+                              type: boolean
+                            statusCodes:
+                              description: "In `addResponseHeaders`: only for responses with one of these statuses. At most 64. Default: all. Since level 16."
+                              items:
+                                type: integer
+                              nullable: true
+                              type: array
+                            value:
+                              description: "The header's value, as written: printable ASCII, at most 8192 bytes."
+                              nullable: true
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        nullable: true
+                        type: array
+                      authorizationMode:
+                        description: "What happens to the `Authorization` header that the caller sent. Default: DELETE, PASS for anonymous Services."
+                        enum:
+                        - AUTHORIZATION_MODE_UNSET
+                        - PASS
+                        - DELETE
+                        nullable: true
+                        type: string
+                      forwardedMode:
+                        description: "What the upstream learns from `Forwarded`, `X-Forwarded-*` and `X-Real-IP`. Default: DROP; SET in the short form."
+                        enum:
+                        - UNSET
+                        - DROP
+                        - OBFUSCATE
+                        - TRANSPARENT
+                        - SET
+                        nullable: true
+                        type: string
+                      host:
+                        description: "The `Host` that the upstream gets. Default: host and port of its URL."
+                        nullable: true
+                        properties:
+                          eval:
+                            description: >-
+                              A CEL expression over `ctx` that makes the host. If it fails or the host is
+                              invalid, the caller gets 502. At most 10000 bytes.
+                            nullable: true
+                            type: string
+                          opa:
+                            description: >-
+                              A Rego module, package `octelium.eval`, whose rule `result` is the host, as
+                              with `eval`. At most 20000 bytes.
+                            nullable: true
+                            type: string
+                          preserve:
+                            description: "true: the Service's public host name."
+                            nullable: true
+                            type: boolean
+                          value:
+                            description: "This text: a host and maybe a port, at most 256 bytes."
+                            nullable: true
+                            type: string
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      identityToken:
+                        description: >-
+                          Sends the upstream a signed JWT that names the caller. Its keys are at
+                          `/.well-known/jwks.json` of the domain.
+                        nullable: true
+                        properties:
+                          groups:
+                            description: "The Groups that it names if the caller has them. At most 64. Default: none."
+                            items:
+                              type: string
+                            nullable: true
+                            type: array
+                          header:
+                            description: "Default: `X-Octelium-Identity`."
+                            nullable: true
+                            type: string
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      keepUpstreamAddresses:
+                        description: "Passes on `Location`, `Link`, cookies and other response headers as the upstream sent them. Default: false, its own address in them becomes the caller's."
+                        nullable: true
+                        type: boolean
+                      removeRequestHeaders:
+                        description: Names of headers that the upstream doesn't get. At most 256.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      removeResponseHeaders:
+                        description: Names of headers that the caller doesn't get. At most 256.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      translateRequests:
+                        description: "Replaces the Service's own address in `Origin`, `Referer`, `Destination` and `If` by the upstream's. Default: true in edition 2, except with `keepUpstreamAddresses`, for Kubernetes' routes, models and MCP servers. Since level 24."
+                        nullable: true
+                        type: boolean
+                      useForwardedHost:
+                        description: "Takes the host and port that the caller used from the `X-Forwarded-Host` and `X-Forwarded-Port` of a proxy in `trustedHops`, which must overwrite both. They choose no Service. Default: false. Since level 24."
+                        nullable: true
+                        type: boolean
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  rateLimit:
+                    description: As a Service's `rateLimit`. Each Service counts by itself.
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               team:
                 description: >-
                   Hands the Namespace to a team. The team's resources are those named
@@ -507,7 +759,7 @@ spec:
                 nullable: true
                 properties:
                   allowAnonymous:
-                    description: "Lets its Services have `isAnonymous`. Default: false."
+                    description: "Lets its Services have `isAnonymous`, and public documentation. Default: false."
                     nullable: true
                     type: boolean
                   allowPeople:

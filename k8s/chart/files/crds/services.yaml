@@ -1393,6 +1393,10 @@ spec:
                             description: "Takes a null or empty value that doesn't fit as absent. Default: false. Since level 17."
                             nullable: true
                             type: boolean
+                          isPublic:
+                            description: "Lets everybody read the API's documentation, without a log-in. Default: false. Since level 28."
+                            nullable: true
+                            type: boolean
                           isShadow:
                             description: "Refuses nothing. Access records say what would have been refused. Default: false."
                             nullable: true
@@ -6220,6 +6224,24 @@ spec:
                             x-kubernetes-preserve-unknown-fields: true
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
+                      circuitBreaker:
+                        description: "Answers at once with 503 while all endpoints keep failing; `{}` is enough. Default: none. Since level 28."
+                        nullable: true
+                        properties:
+                          failures:
+                            description: "Failures in a row that open it, up to 1000. Default: 5."
+                            nullable: true
+                            type: integer
+                          openFor:
+                            description: "How long it stays open before requests are tried again, from 1 second to 10 minutes. Default: 10 seconds."
+                            nullable: true
+                            x-kubernetes-preserve-unknown-fields: true
+                          trialRequests:
+                            description: "How many requests are tried then, up to 100. It closes when all have succeeded. Default: 3."
+                            nullable: true
+                            type: integer
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       container:
                         description: A container that the cluster runs for the Service.
                         nullable: true
@@ -6733,6 +6755,10 @@ spec:
                             description: 1 to 100 upstreams with the same scheme.
                             items:
                               properties:
+                                isStandby:
+                                  description: "It gets requests only while no other endpoint can serve them. Default: false. Since level 28."
+                                  nullable: true
+                                  type: boolean
                                 url:
                                   description: As `upstream.url`.
                                   nullable: true
@@ -7092,6 +7118,24 @@ spec:
                   level 24.
                 nullable: true
                 x-kubernetes-preserve-unknown-fields: true
+              groupRateLimits:
+                description: >-
+                  Replace `rateLimit` for the Users of these Groups. The highest rate of a User's
+                  Groups holds. At most 32. Since level 28.
+                items:
+                  properties:
+                    group:
+                      description: Name of a Group. Required.
+                      nullable: true
+                      type: string
+                    rate:
+                      description: The most requests of each of its Users, like `100/second`. Required.
+                      nullable: true
+                      type: string
+                  type: object
+                  x-kubernetes-preserve-unknown-fields: true
+                nullable: true
+                type: array
               hostnames:
                 description: "More host names of a public Service: at most 16, outside the cluster's domain, and of no other Service."
                 items:
@@ -7110,6 +7154,24 @@ spec:
                 description: "Reachable through the public ingress without a tunnel; callers still have to log in. Modes HTTP, WEB, GRPC, MCP and LLM only. Default: false; true in the short form."
                 nullable: true
                 type: boolean
+              metering:
+                description: >-
+                  Counts its requests in usage; `{}` is enough. A `price` does so too, as does a
+                  Budget that names it. Since level 28.
+                nullable: true
+                properties:
+                  countServerErrors:
+                    description: "Counts the upstream's 5xx too. Default: false."
+                    nullable: true
+                    type: boolean
+                  freeStatuses:
+                    description: "Further statuses that are free, like `404` or `4xx`. At most 32. Default: none."
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               mode:
                 description: "Protocol that the gateway speaks with callers. Default: HTTP with `upstream` or `routes`."
                 enum:
@@ -7134,6 +7196,12 @@ spec:
                 description: "Port that callers connect to, 1 to 65535 without 49094 and 49095, which health checks use. Default: the upstream's port, or what the mode implies."
                 nullable: true
                 type: integer
+              price:
+                description: >-
+                  US dollars for each request, with at most six decimals. It makes the Service
+                  metered. Not for models. Since level 28.
+                nullable: true
+                x-kubernetes-preserve-unknown-fields: true
               rateLimit:
                 description: >-
                   The most requests of each User, or anonymous address, like `100/minute`. Since
@@ -7318,6 +7386,226 @@ spec:
                           type: array
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
+                    deprecation:
+                      description: >-
+                        Tells callers that it is going away, and counts their requests in usage. It
+                        covers the routes under it. Since level 28.
+                      nullable: true
+                      properties:
+                        link:
+                          description: "The URL of a page that tells callers what to do. At most 1024 bytes. Default: none."
+                          nullable: true
+                          type: string
+                        since:
+                          description: >-
+                            The day for the header `Deprecation`, like `2027-01-31`. It may lie ahead.
+                            Required.
+                          nullable: true
+                          type: string
+                        sunset:
+                          description: "The day for the header `Sunset`. The route is still served after it. Default: none."
+                          nullable: true
+                          type: string
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    header:
+                      description: >-
+                        Headers to add and remove, after those of the Service and the enclosing routes.
+                        Since level 28.
+                      nullable: true
+                      properties:
+                        addRequestHeaders:
+                          description: Set on requests to the upstream. At most 256.
+                          items:
+                            properties:
+                              append:
+                                description: "Adds a value beside those that are there. Default: false, they are replaced."
+                                nullable: true
+                                type: boolean
+                              eval:
+                                description: >-
+                                  A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                  value is invalid, the caller gets 502. At most 10000 bytes.
+                                nullable: true
+                                type: string
+                              keepIfEmpty:
+                                description: "As `omitIfEmpty`, but the headers that are there stay. Default: false. Since level 24."
+                                nullable: true
+                                type: boolean
+                              key:
+                                description: >-
+                                  The header's name, at most 256 bytes. Those that frame a message or belong to
+                                  the gateway are refused. Required.
+                                nullable: true
+                                type: string
+                              omitIfEmpty:
+                                description: "Sends no header if the expression makes an empty text. Without `append`, those that are there are still removed. Its text is trimmed, and need not be ASCII. Default: false. Since level 16."
+                                nullable: true
+                                type: boolean
+                              opa:
+                                description: >-
+                                  A Rego module, package `octelium.eval`, whose rule `result` is the value, as
+                                  with `eval`. At most 20000 bytes.
+                                nullable: true
+                                type: string
+                              requestID:
+                                description: "true: the value is the request's ID, as the upstream gets it in `X-Request-Id`. Since level 16."
+                                nullable: true
+                                type: boolean
+                              statusCodes:
+                                description: "In `addResponseHeaders`: only for responses with one of these statuses. At most 64. Default: all. Since level 16."
+                                items:
+                                  type: integer
+                                nullable: true
+                                type: array
+                              value:
+                                description: "The header's value, as written: printable ASCII, at most 8192 bytes."
+                                nullable: true
+                                type: string
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          nullable: true
+                          type: array
+                        addResponseHeaders:
+                          description: Set on responses to the caller. At most 256.
+                          items:
+                            properties:
+                              append:
+                                description: "Adds a value beside those that are there. Default: false, they are replaced."
+                                nullable: true
+                                type: boolean
+                              eval:
+                                description: >-
+                                  A CEL expression over `ctx` that makes the value, a string. If it fails or the
+                                  value is invalid, the caller gets 502. At most 10000 bytes.
+                                nullable: true
+                                type: string
+                              keepIfEmpty:
+                                description: "As `omitIfEmpty`, but the headers that are there stay. Default: false. Since level 24."
+                                nullable: true
+                                type: boolean
+                              key:
+                                description: >-
+                                  The header's name, at most 256 bytes. Those that frame a message or belong to
+                                  the gateway are refused. Required.
+                                nullable: true
+                                type: string
+                              omitIfEmpty:
+                                description: "Sends no header if the expression makes an empty text. Without `append`, those that are there are still removed. Its text is trimmed, and need not be ASCII. Default: false. Since level 16."
+                                nullable: true
+                                type: boolean
+                              opa:
+                                description: >-
+                                  A Rego module, package `octelium.eval`, whose rule `result` is the value, as
+                                  with `eval`. At most 20000 bytes.
+                                nullable: true
+                                type: string
+                              requestID:
+                                description: "true: the value is the request's ID, as the upstream gets it in `X-Request-Id`. Since level 16."
+                                nullable: true
+                                type: boolean
+                              statusCodes:
+                                description: "In `addResponseHeaders`: only for responses with one of these statuses. At most 64. Default: all. Since level 16."
+                                items:
+                                  type: integer
+                                nullable: true
+                                type: array
+                              value:
+                                description: "The header's value, as written: printable ASCII, at most 8192 bytes."
+                                nullable: true
+                                type: string
+                            type: object
+                            x-kubernetes-preserve-unknown-fields: true
+                          nullable: true
+                          type: array
+                        authorizationMode:
+                          description: "What happens to the `Authorization` header that the caller sent. Default: DELETE, PASS for anonymous Services."
+                          enum:
+                          - AUTHORIZATION_MODE_UNSET
+                          - PASS
+                          - DELETE
+                          nullable: true
+                          type: string
+                        forwardedMode:
+                          description: "What the upstream learns from `Forwarded`, `X-Forwarded-*` and `X-Real-IP`. Default: DROP; SET in the short form."
+                          enum:
+                          - UNSET
+                          - DROP
+                          - OBFUSCATE
+                          - TRANSPARENT
+                          - SET
+                          nullable: true
+                          type: string
+                        host:
+                          description: "The `Host` that the upstream gets. Default: host and port of its URL."
+                          nullable: true
+                          properties:
+                            eval:
+                              description: >-
+                                A CEL expression over `ctx` that makes the host. If it fails or the host is
+                                invalid, the caller gets 502. At most 10000 bytes.
+                              nullable: true
+                              type: string
+                            opa:
+                              description: >-
+                                A Rego module, package `octelium.eval`, whose rule `result` is the host, as
+                                with `eval`. At most 20000 bytes.
+                              nullable: true
+                              type: string
+                            preserve:
+                              description: "true: the Service's public host name."
+                              nullable: true
+                              type: boolean
+                            value:
+                              description: "This text: a host and maybe a port, at most 256 bytes."
+                              nullable: true
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        identityToken:
+                          description: >-
+                            Sends the upstream a signed JWT that names the caller. Its keys are at
+                            `/.well-known/jwks.json` of the domain.
+                          nullable: true
+                          properties:
+                            groups:
+                              description: "The Groups that it names if the caller has them. At most 64. Default: none."
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            header:
+                              description: "Default: `X-Octelium-Identity`."
+                              nullable: true
+                              type: string
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        keepUpstreamAddresses:
+                          description: "Passes on `Location`, `Link`, cookies and other response headers as the upstream sent them. Default: false, its own address in them becomes the caller's."
+                          nullable: true
+                          type: boolean
+                        removeRequestHeaders:
+                          description: Names of headers that the upstream doesn't get. At most 256.
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
+                        removeResponseHeaders:
+                          description: Names of headers that the caller doesn't get. At most 256.
+                          items:
+                            type: string
+                          nullable: true
+                          type: array
+                        translateRequests:
+                          description: "Replaces the Service's own address in `Origin`, `Referer`, `Destination` and `If` by the upstream's. Default: true in edition 2, except with `keepUpstreamAddresses`, for Kubernetes' routes, models and MCP servers. Since level 24."
+                          nullable: true
+                          type: boolean
+                        useForwardedHost:
+                          description: "Takes the host and port that the caller used from the `X-Forwarded-Host` and `X-Forwarded-Port` of a proxy in `trustedHops`, which must overwrite both. They choose no Service. Default: false. Since level 24."
+                          nullable: true
+                          type: boolean
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
                     isAnonymous:
                       description: >-
                         Lets everybody in without a log-in, except to the routes under it. Since level
@@ -7328,6 +7616,10 @@ spec:
                       description: A prefix of whole segments, like `/api`. At most 256 bytes. Required.
                       nullable: true
                       type: string
+                    price:
+                      description: "US dollars for each request. Default: that of the enclosing route, or of the Service. Since level 28."
+                      nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
                     rateLimit:
                       description: Like the Service's `rateLimit`, which applies too. Since level 24.
                       nullable: true
@@ -7428,14 +7720,48 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       nullable: true
                       type: array
+                    standby:
+                      description: Like the Service's `standby`, for its own `upstream`. Since level 28.
+                      items:
+                        type: string
+                      nullable: true
+                      type: array
+                    timeout:
+                      description: "Like the Service's `timeout`. Default: that of the enclosing route, or of the Service. Since level 28."
+                      nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
                     upstream:
                       description: "A URL, or a list of them. Its path, even `/`, replaces the prefix. Default: the enclosing route's, or the Service's."
                       nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
+                    upstreamAuth:
+                      description: The upstream's credential, in place of the Service's. Since level 28.
+                      nullable: true
+                      properties:
+                        fromSecret:
+                          description: Name of the Secret that holds it. Required.
+                          nullable: true
+                          type: string
+                        header:
+                          description: Sends it alone in this header, such as `X-Api-Key`.
+                          nullable: true
+                          type: string
+                        username:
+                          description: Sends it as this user's password, by HTTP Basic.
+                          nullable: true
+                          type: string
+                      type: object
                       x-kubernetes-preserve-unknown-fields: true
                     upstreams:
                       description: Holds `upstream` if that is a list. At most 100. Since level 24.
                       items:
                         type: string
+                      nullable: true
+                      type: array
+                    weights:
+                      description: Like the Service's `weights`, for its own `upstream`. Since level 28.
+                      items:
+                        type: integer
                       nullable: true
                       type: array
                     withUpstreamAuth:
@@ -7448,6 +7774,20 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 nullable: true
                 type: array
+              standby:
+                description: >-
+                  URLs that get requests only while no `upstream` can serve them. At most 16.
+                  Since level 28.
+                items:
+                  type: string
+                nullable: true
+                type: array
+              timeout:
+                description: >-
+                  How long the upstream may take to begin its response. Short for
+                  `config.http.timeouts.responseHead`. Since level 28.
+                nullable: true
+                x-kubernetes-preserve-unknown-fields: true
               upstream:
                 description: "Where requests go: a URL, which may have a path, or a list of them that take turns. Implies `isPublic`. Since level 18."
                 nullable: true
@@ -7474,6 +7814,12 @@ spec:
                 description: Holds `upstream` if that is a list. At most 100. Since level 24.
                 items:
                   type: string
+                nullable: true
+                type: array
+              weights:
+                description: "Each `upstream`'s share of the requests, in the same order. At most 1000000 each. Default: equal shares. Since level 28."
+                items:
+                  type: integer
                 nullable: true
                 type: array
             type: object
