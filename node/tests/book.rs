@@ -39,7 +39,7 @@ pages! {
     containers tunnels certificates troubleshooting administration automate changing console backups cluster records telemetry metrics rescue
     configuration octeliumctl explain access_record rotation litellm usage conversations teams review jwt api_to_tools openapi mirrors error_pages external_authorization own_models
     gateway_api ingress_nginx install notifications frameworks ollama tasks imported_keys subscriptions editions to_a_server example_ai_gateway example_api_with_tools
-    sandbox example_sandboxed_agent voice
+    sandbox example_sandboxed_agent voice sell_an_api example_sell_an_api
 }
 
 fn page_of(test: &str) -> String {

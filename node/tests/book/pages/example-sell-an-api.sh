@@ -1,0 +1,1 @@
+enter_example sell-an-api
