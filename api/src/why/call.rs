@@ -110,7 +110,11 @@ pub fn tokens(tokens: &CallTokens) -> String {
 }
 
 fn budget(budget: &CallBudget) -> String {
-    let amount = |amount| if budget.is_money { dollars(amount) } else { format!("{amount} tokens") };
+    let amount = |amount| match amount {
+        _ if budget.is_money => dollars(amount),
+        1 if budget.is_requests => "1 request".to_owned(),
+        _ => format!("{amount} {}", if budget.is_requests { "requests" } else { "tokens" }),
+    };
     let what = if budget.is_refusing { "refused it".to_owned() } else { format!("charged {}", amount(budget.charged)) };
     let head = joined(" ", &[format!("`{}`", budget.name), after("for", &budget.key), what]);
     // A record has only what was left, so it doesn't show overspending.

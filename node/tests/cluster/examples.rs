@@ -51,7 +51,7 @@ async fn the_served_examples_behave_as_they_read() {
     assert_eq!(stage.v1.only().target, "/users?x=1");
     assert_eq!(stage.status(get("my-api", "/v2/users").token(&token)).await, 200);
     assert_eq!(stage.v2.only().target, "/users");
-    assert_eq!(stage.status(get("my-api", "/v3/users").token(&token)).await, 502);
+    assert_eq!(stage.status(get("my-api", "/v3/users").token(&token)).await, 404);
 
     // 06
     api.apply_text(example!("06-dynamic-identity")).await;

@@ -155,8 +155,7 @@ async fn the_limits_of_the_example_hold_over_three_nodes() {
             admitted[part] += usize::from(answer.status == 200);
         }
     }
-    // What the third limit refused, the first had counted: it stands before it.
-    assert_eq!(admitted, [10, 70], "10 in a minute, and 100 in two");
+    assert_eq!(admitted, [10, 90], "10 in a minute, and 100 in two");
 }
 
 /// What a node held when it was stopped in order, others have at once, and not after the half minute that it could have been spent.

@@ -403,8 +403,13 @@ async fn a_connection_that_reaches_its_stream_limit_is_reported() {
         let response = client.send_request(request("GET", "svc", "/"), true).unwrap();
         open.push((response, soon("the request", silent.accept()).await.unwrap()));
         let mut metrics = crate::support::http::Connection::plain(node.metrics.unwrap()).await;
-        let text = metrics.call(&crate::support::http::get("metrics", "/metrics")).await.text();
-        assert_eq!(crate::fixtures::metrics::value(&text, "octelium_http2_stream_limit_reached_total"), expected);
+        // The worker may dial the upstream before it counts.
+        let is_counted = async || {
+            let text = metrics.call(&crate::support::http::get("metrics", "/metrics")).await.text();
+            let count = crate::fixtures::metrics::value(&text, "octelium_http2_stream_limit_reached_total");
+            (count == expected).then_some(())
+        };
+        crate::support::until("the count", is_counted).await;
     }
     drop(open);
     assert!(node.signal("TERM").await.errors.contains("has reached http2StreamsMax"));

@@ -184,7 +184,7 @@ async fn a_quota_counts_models_grpc_agents_and_egress() {
     assert_eq!(refused.status(), (8, "BUDGET_EXCEEDED"));
     assert!(refused.trailers["grpc-message"].to_str().unwrap().contains("; it renews at 2"), "{refused:?}");
     assert!(refused.trailers.contains_key("retry-after"));
-    assert!(send(a2a::call("travel", "ListTasks", json!({}))).await.json()["result"].is_object());
+    assert_eq!(send(get("travel", "/.well-known/agent-card.json")).await.status, 200, "the card is free");
 
     let rows = [
         ("ai.default", 2, 1_000_000),

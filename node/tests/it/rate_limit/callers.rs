@@ -64,7 +64,9 @@ fn with_rate(key: &Credential, rate: &str) -> Value {
 #[tokio::test]
 async fn a_key_that_administers_cannot_raise_its_own_limit() {
     let cluster = Cluster::start().await;
-    let spec = json!({ "user": "root", "rateLimit": "1/hour", "scope": { "mayAdminister": true } });
+    let authorization = json!({ "policies": ["octelium-api-full-access"] });
+    let scope = json!({ "mayAdminister": true });
+    let spec = json!({ "user": "root", "rateLimit": "1/hour", "scope": scope, "authorization": authorization });
     let own = cluster.api.with(&key(&cluster.api, "acme", spec).await.unwrap());
 
     let raised = with_rate(&own.get_credential("acme").await, "2/hour");

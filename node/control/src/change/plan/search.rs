@@ -281,6 +281,8 @@ mod tests {
             }
         }
 
+        // Validation refuses `identityToken` in a Namespace's defaults.
+        missed.retain(|field| !field.starts_with("Namespace spec.defaults.header.identityToken"));
         missed.sort();
         assert_eq!(
             missed,

@@ -247,7 +247,9 @@ fn budgets(llm: &Json) -> Vec<CallBudget> {
     for (place, json) in listed.iter().enumerate() {
         // It is absent where a team may not read the Budget.
         let Some(limit) = json["limit"].as_u64() else { continue };
-        let (is_resource, key) = (json["unit"].is_null(), text(&json["key"]));
+        let key = text(&json["key"]);
+        let is_requests = json["unit"] == "REQUESTS";
+        let is_resource = is_requests || json["unit"].is_null();
         // A task's key is its ID, which tells it from an ancestor of the same name.
         let is_resource = is_resource && task_name(text(&json["plugin"])).is_none();
         let key = if is_resource { key.strip_prefix(USER).or(key.strip_prefix(END_USER)).unwrap_or("") } else { key };
@@ -255,7 +257,8 @@ fn budgets(llm: &Json) -> Vec<CallBudget> {
             name: owned(&json["plugin"]),
             is_resource,
             key: key.to_owned(),
-            is_money: json["unit"] != "TOKENS",
+            is_money: !is_requests && json["unit"] != "TOKENS",
+            is_requests,
             charged: count(&json["charged"]),
             limit,
             used: limit.saturating_sub(count(&json["left"])),

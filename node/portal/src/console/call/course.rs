@@ -88,6 +88,8 @@ pub fn budgets(call: &Call) -> Vec<Budget> {
         let money = Dollars::fitting([budget.used, budget.limit]);
         let [charged, used, limit] = match budget.is_money {
             true => [words::dollars(budget.charged), money.text(budget.used), money.text(budget.limit)],
+            false if budget.is_requests => [budget.charged, budget.used, budget.limit]
+                .map(|count| format!("{} request{}", words::number(count), if count == 1 { "" } else { "s" })),
             false => {
                 [budget.charged, budget.used, budget.limit].map(|tokens| format!("{} tokens", words::number(tokens)))
             }
