@@ -258,7 +258,7 @@ async fn hits_of_a_shared_cache_count_and_have_their_own_callers_balance() {
 }
 
 #[tokio::test]
-async fn outsiders_read_only_their_own_part_of_a_budget() {
+async fn outsiders_read_and_spend_only_their_own_part_of_a_budget() {
     avoid_midnight().await;
     let teams = Teams::start().await;
     let api = &teams.cluster.api;
@@ -266,13 +266,17 @@ async fn outsiders_read_only_their_own_part_of_a_budget() {
     let open = service("open", "").replace("allow: {loggedIn: true}", "isAnonymous: true");
     let documents = [
         open.replace("UPSTREAM", &teams.search.url()),
-        quota("team", "for: {team: payments}, total: 1000, perUser: 10"),
+        quota("team", "for: {team: payments}, total: 1, perUser: 10"),
         quota("open", "services: [open], total: 1"),
     ];
     api.apply_text(&documents.join("\n---\n")).await;
 
-    let customer = teams.cluster.call(&get("orders.payments", "/").token(&api.caller("carl").await)).await;
-    assert_eq!(customer.header("ratelimit-policy"), Some(r#""team/per-user";q=10;w=2592000"#));
+    let request = get("orders.payments", "/").token(&api.caller("carl").await);
+    for _ in 0..2 {
+        let customer = teams.cluster.call(&request).await;
+        assert_eq!(customer.status, 200, "the team's total isn't spent by its customers");
+        assert_eq!(customer.header("ratelimit-policy"), Some(r#""team/per-user";q=10;w=2592000"#));
+    }
 
     for status in [200, 429] {
         let anonymous = teams.cluster.call(&get("open", "/")).await;

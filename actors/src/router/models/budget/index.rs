@@ -58,6 +58,8 @@ struct Query<'a> {
     counts_requests: bool,
     covers_model: &'a dyn Fn(&CompiledBudget) -> bool,
     may_be_lent: bool,
+    /// Whether it comes from outside the team whose API it calls.
+    is_teams_customer: bool,
 }
 
 /// All Budgets. A clone shares its memory.
@@ -164,12 +166,11 @@ impl Index {
         is_priced: bool,
     ) -> (&'a str, Vec<Selected<'a>>) {
         let covers_model = &|budget: &CompiledBudget| !budget.is_only_for_models;
-        match is_priced {
-            true => self.select_for(spender, route, covers_model, false),
-            false => {
-                self.select_unit(spender, route, Query { counts_requests: true, covers_model, may_be_lent: false })
-            }
-        }
+        let own_team = || spender.session?.principal.team_at(route, None).map(|team| team.name);
+        let is_teams_customer =
+            spender.team.is_some_and(|payer| route.team() == Some(payer.name) && own_team() != route.team());
+        let query = Query { counts_requests: true, covers_model, may_be_lent: false, is_teams_customer };
+        if is_priced { self.select_units(spender, route, query) } else { self.select_unit(spender, route, query) }
     }
 
     /// The Group that pays for a request unless a team does, and the Budgets that count it. Those in dollars come first, and
@@ -181,8 +182,20 @@ impl Index {
         covers_model: &dyn Fn(&CompiledBudget) -> bool,
         may_be_lent: bool,
     ) -> (&'a str, Vec<Selected<'a>>) {
-        let query = Query { counts_requests: false, covers_model, may_be_lent };
-        let (payer, mut found) = self.select_unit(spender, route, query);
+        self.select_units(
+            spender,
+            route,
+            Query { counts_requests: false, covers_model, may_be_lent, is_teams_customer: false },
+        )
+    }
+
+    fn select_units<'a>(
+        &'a self,
+        spender: Spender<'a>,
+        route: &Route,
+        query: Query<'_>,
+    ) -> (&'a str, Vec<Selected<'a>>) {
+        let (payer, mut found) = self.select_unit(spender, route, Query { counts_requests: false, ..query });
         // Each unit chooses by itself, or a total in requests would be a way out of one in dollars.
         if self.of_requests > 0 {
             found.extend(self.select_unit(spender, route, Query { counts_requests: true, ..query }).1);
@@ -194,7 +207,7 @@ impl Index {
         &'a self,
         Spender { session, team }: Spender<'a>,
         route: &Route,
-        Query { counts_requests, covers_model, may_be_lent }: Query<'_>,
+        Query { counts_requests, covers_model, may_be_lent, is_teams_customer }: Query<'_>,
     ) -> (&'a str, Vec<Selected<'a>>) {
         if self.by_name.is_empty() {
             return (session.map_or("", |session| session.payer(|_| false).group), Vec::new());
@@ -213,6 +226,8 @@ impl Index {
         let covering = |lists: &'a Lists, name: &str| lists.get(name).into_iter().flatten().filter(counts);
         let of_team = || team.into_iter().flat_map(|team| covering(&self.by_team, team));
         let whole = |budget| Selected { budget, portion: Portion::Whole };
+        // A team's total is for its own work, which its customers could otherwise stop.
+        let has_teams_total = |budget: &CompiledBudget| !is_teams_customer || !budget.services().is_empty();
 
         let (mut paying_group, mut found) = ("", Vec::new());
         if let Some(session) = session {
@@ -222,7 +237,8 @@ impl Index {
             found.extend(covering(&self.by_user, &session.principal.user().name).map(whole));
             let payer = session.payer(|group| covering(&self.by_group, group).any(|it| it.has_enforced_total()));
             // Joining a team that no administrator has limited is no way out of a Group's total.
-            let is_team_limited = of_team().any(|it| it.has_enforced_total() && it.owner().is_none());
+            let is_team_limited =
+                of_team().any(|it| it.has_enforced_total() && it.owner().is_none() && has_teams_total(it));
             let is_replaced = |it: &CompiledBudget| is_team_limited && (!is_at_team || it.services().is_empty());
             for group in session.user.group_names() {
                 for budget in covering(&self.by_group, group).filter(|it| !it.has_total || payer.counts_for(group)) {
@@ -236,7 +252,10 @@ impl Index {
             }
             paying_group = payer.group;
         }
-        found.extend(of_team().map(whole));
+        for budget in of_team() {
+            let portion = if has_teams_total(budget) { Portion::Whole } else { Portion::Caps };
+            found.extend((portion == Portion::Whole || budget.has_caps).then_some(Selected { budget, portion }));
+        }
         found.extend(covering(&self.by_service, service).chain(covering(&self.by_service, "")).map(whole));
         (paying_group, found)
     }
