@@ -39,8 +39,15 @@ use table::Table;
 pub const OTHER: &str = "(other)";
 /// The provider in the row of a metered request that is no call to a model. No configuration can have this name.
 pub const API: &str = "(api)";
+/// The same if the call of a tool has made the request. That call may have a row too.
+pub const API_OF_TOOL: &str = "(api of a tool)";
 /// The most rows in one batch.
 pub const BATCH_ROWS_MAX: usize = 512;
+
+/// Whether a row with this provider is of metered requests.
+pub fn is_of_api(provider: &str) -> bool {
+    matches!(provider, API | API_OF_TOOL)
+}
 
 /// What a row is about. Rows are ordered by day, then by User.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -91,7 +98,7 @@ impl Labels {
 
     /// The operation, route or tool of a metered request, which may be empty. `None` for a call to a model.
     pub fn operation(&self) -> Option<&str> {
-        (self.provider == API).then_some(&self.model)
+        is_of_api(&self.provider).then_some(&self.model)
     }
 
     /// Whether it needs [`Level::MEMBERS`].

@@ -23,7 +23,7 @@ use octelium_actors::{
     usage::{self, Names, Sums},
 };
 use octelium_api::usage::TEAM_PAYER;
-use octelium_consensus::state::usage::API;
+use octelium_consensus::state::usage::{API, API_OF_TOOL};
 use octelium_http::{Detail, Response};
 use smallvec::SmallVec;
 use tokio::time::timeout;
@@ -189,7 +189,7 @@ pub(crate) async fn admit(cx: RouteContext<'_>, exchange: &mut Exchange) -> Resu
             unix: unix_nanos / 1_000_000_000,
             model: item.operation,
             payer: of_team.as_deref().unwrap_or(group),
-            provider: API,
+            provider: if request.tool.is_some() { API_OF_TOOL } else { API },
             ..Names::of(spender, route)
         };
         let owed = metered.reservations.iter().filter_map(|it| Some((it.hold.as_ref()?, it.amount)));

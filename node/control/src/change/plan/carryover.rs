@@ -12,15 +12,16 @@ use octelium_actors::{
 use octelium_api::{
     Kind, Object,
     budget::{Subject, counts_requests, has_price, is_only_for_models, ledger_uid},
+    config,
     core::{User, budget::Spec, service::spec::config::llm::plugin::token_rate_limit::calendar::Every},
-    name, team,
+    long_form, mcp, name, team,
 };
 use octelium_consensus::{
     State,
     state::{
         Term,
         budgets::{Posting, Spending},
-        usage::{Labels, Selection, Sums, month_of},
+        usage::{API_OF_TOOL, Labels, Selection, Sums, month_of},
     },
 };
 
@@ -50,13 +51,11 @@ struct Filter {
     /// Full names. Empty for all, like the next.
     services: Vec<String>,
     models: Vec<String>,
+    /// The APIs whose operations are tools of those Services.
+    behind_tools: Vec<String>,
 }
 
 impl Filter {
-    fn needs_models(&self) -> bool {
-        self.is_only_for_models || !self.counts_requests
-    }
-
     /// What a row adds, in the Budget's unit. A row for a whole month has its first day, so it counts only if all of it does.
     fn amount(&self, labels: &Labels, sums: &Sums, state: &State) -> u64 {
         let is_listed = self.services.contains(&labels.service);
@@ -67,7 +66,9 @@ impl Filter {
         let is_model = labels.operation().is_none();
         if self.counts_requests {
             let counts = !self.is_only_for_models || (is_model && team::covers(&self.models, &labels.model));
-            return if counts { sums.requests } else { 0 };
+            let has_call = self.services.is_empty() || self.behind_tools.contains(&labels.service);
+            let is_counted_as_call = has_call && labels.provider == API_OF_TOOL;
+            return if counts && !is_counted_as_call { sums.requests } else { 0 };
         }
         // A team sets its own prices, which a Group's Budget takes only at the Services that it lists.
         let is_trusted = is_listed || name::suffix(&labels.service).and_then(|team| state.team(team)).is_none();
@@ -117,11 +118,22 @@ impl Plan {
                 is_only_for_models: is_only_for_models(spec),
                 services: spec.services.iter().map(|service| name::canonical_service(service)).collect(),
                 models: spec.models.clone(),
+                behind_tools: spec.services.iter().flat_map(|service| self.apis_behind(service)).collect(),
             };
             Some((amounts, Arc::new(filter)))
         };
         let budgets = self.with_any(Kind::Budget, &[Term::BudgetOf(Subject::Group(group))]);
         budgets.filter_map(|budget| plan_of(&budget)).collect()
+    }
+
+    /// The full names of the Services whose operations are this one's tools.
+    fn apis_behind(&self, service: &str) -> Vec<String> {
+        let Some(spec) = self.by_name(Kind::Service, &name::canonical_service(service)).and_then(service_spec) else {
+            return Vec::new();
+        };
+        let long = long_form::expanded(spec);
+        let servers = config::all(&long).filter_map(|(_, config)| mcp::block(config)).flat_map(|block| &block.servers);
+        servers.filter(|it| !it.service.is_empty()).map(|it| name::canonical_service(&it.service)).collect()
     }
 
     /// Whether a Budget in dollars covers a Service with a price.
@@ -168,7 +180,7 @@ pub fn spending(state: &State, all: &[Carryover]) -> Vec<Spending> {
         days: filters().map(|filter| filter.first_day).min().unwrap_or(u32::MAX)..=u32::MAX,
         needs_days: filters().any(|filter| filter.first_day != *month_of(filter.first_day).start()),
         needs_users: true,
-        needs_models: filters().any(Filter::needs_models),
+        needs_models: true,
         needs_end_users: false,
     };
     let searched = by_user.keys().filter(|_| by_user.len() <= NAMES_SEARCHED_MAX);
@@ -216,8 +228,14 @@ mod tests {
     #[test]
     fn a_budget_in_dollars_takes_over_no_call_to_a_model() {
         let services = vec!["geo.default".to_owned()];
-        let filter =
-            Filter { first_day: 5, counts_requests: false, is_only_for_models: false, services, models: vec![] };
+        let filter = Filter {
+            first_day: 5,
+            counts_requests: false,
+            is_only_for_models: false,
+            services,
+            models: vec![],
+            behind_tools: vec![],
+        };
         let of = |day, service: &str, provider: &str| {
             let labels = Labels { day, service: service.into(), provider: provider.into(), ..Labels::default() };
             filter.amount(&labels, &Sums { requests: 1, micro_dollars: 7, ..Sums::default() }, &State::default())
@@ -225,5 +243,35 @@ mod tests {
 
         assert_eq!(of(5, "geo.default", API), 7);
         assert_eq!([of(4, "geo.default", API), of(5, "maps.default", API), of(5, "geo.default", "openai")], [0; 3]);
+    }
+
+    #[test]
+    fn a_tool_from_an_api_is_taken_over_once() {
+        let rows = [("tools.default", API), ("shop.default", API_OF_TOOL), ("shop.default", API)];
+        let taken = |services: &[&str], behind_tools: &[&str]| -> u64 {
+            let [services, behind_tools] =
+                [services, behind_tools].map(|names| names.iter().map(|it| it.to_string()).collect());
+            let filter = Filter {
+                first_day: 0,
+                counts_requests: true,
+                is_only_for_models: false,
+                services,
+                models: vec![],
+                behind_tools,
+            };
+            let labels = rows.map(|(service, provider)| Labels {
+                service: service.into(),
+                provider: provider.into(),
+                ..Labels::default()
+            });
+            labels
+                .iter()
+                .map(|row| filter.amount(row, &Sums { requests: 1, ..Sums::default() }, &State::default()))
+                .sum()
+        };
+
+        assert_eq!(taken(&[], &[]), 2);
+        assert_eq!(taken(&["tools.default", "shop.default"], &["shop.default"]), 2);
+        assert_eq!(taken(&["shop.default"], &[]), 2);
     }
 }
