@@ -16,7 +16,10 @@ use octelium_consensus::{
     spawn::spawn_blocking,
     state::{Import, keyspace},
 };
-use tokio::{sync::Mutex, time::timeout};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::timeout,
+};
 use tonic::Code;
 use tracing::{Instrument, field::Empty, info_span};
 
@@ -35,6 +38,8 @@ const ATTEMPTS: usize = 4;
 const VIEWS_WITHIN: Duration = Duration::from_secs(5);
 /// How long a change of plan waits for the usage that the nodes have just reported.
 const USAGE_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long other changes wait while one collects usage.
+const USAGE_LOCKED_FOR: Duration = Duration::from_millis(200);
 /// A proposal with more writes gives them to its command, so that they are freed before it is applied.
 pub const KEPT_WRITES_MAX: usize = 5_000;
 
@@ -186,19 +191,10 @@ impl Store {
     ) -> Result<Done<()>, E> {
         let mut alone = self.one_by_one.lock().await;
         let mut is_newest = false;
-        let mut has_latest_usage = false;
         for _ in 0..ATTEMPTS {
             let mut plan = self.plan(actor);
             let (now, known) = (plan.now(), plan.state().index());
             let planned = build(&mut plan).and_then(|()| Ok(plan.into_proposal(&self.sealing)?));
-            if !has_latest_usage && planned.as_ref().is_ok_and(|proposal| !proposal.carryovers.is_empty()) {
-                // Other changes don't wait for a silent node, so this one is planned again.
-                drop(alone);
-                self.collect_usage().await;
-                alone = self.one_by_one.lock().await;
-                has_latest_usage = true;
-                continue;
-            }
             let is_change = planned.as_ref().is_ok_and(|proposal| !proposal.writes.is_empty());
             if !is_change && !is_newest {
                 // This node may lag. Before it answers that nothing changes, or that the change is refused, it catches
@@ -212,6 +208,7 @@ impl Store {
                 }
             }
             let mut proposal = planned?;
+            alone = self.collect_usage_for(&proposal, alone).await;
             match self.propose(&mut proposal, now, String::new()).await? {
                 (Outcome::Applied { index }, revision) => {
                     drop(alone);
@@ -249,9 +246,7 @@ impl Store {
         let value = build(&mut plan)?;
         let mut proposal = plan.into_proposal(&self.sealing)?;
         complete(&mut proposal, &value);
-        if !proposal.carryovers.is_empty() {
-            self.collect_usage().await;
-        }
+        let alone = self.collect_usage_for(&proposal, alone).await;
         match self.propose(&mut proposal, now, request_id.to_owned()).await? {
             (Outcome::Applied { index }, revision) => {
                 drop(alone);
@@ -286,9 +281,7 @@ impl Store {
             let built = spawn_blocking(build.clone()).await;
             let (value, mut proposal) =
                 built.map_err(|_| Rejection::new(Code::Unavailable, "the check was interrupted"))??;
-            if !proposal.carryovers.is_empty() {
-                self.collect_usage().await;
-            }
+            let alone = self.collect_usage_for(&proposal, alone).await;
             let committed =
                 match self.propose(&mut proposal, self.now(), String::new()).await.map(|(outcome, _)| outcome) {
                     Ok(Outcome::Applied { index }) => {
@@ -317,6 +310,21 @@ impl Store {
             Outcome::Applied { index } => Ok(index),
             Outcome::Conflict { .. } => Ok(0),
         }
+    }
+
+    /// Collects usage if the proposal carries some over. Other changes don't wait for a silent node, so it may conflict with them then.
+    async fn collect_usage_for<'a>(&'a self, proposal: &Proposal, alone: MutexGuard<'a, ()>) -> MutexGuard<'a, ()> {
+        if proposal.carryovers.is_empty() {
+            return alone;
+        }
+
+        let mut collecting = self.collect_usage();
+        if timeout(USAGE_LOCKED_FOR, &mut collecting).await.is_ok() {
+            return alone;
+        }
+        drop(alone);
+        collecting.await;
+        self.one_by_one.lock().await
     }
 
     /// Has all nodes put their latest usage into the log, which takes up to a minute otherwise. It goes on without a silent one.
