@@ -172,6 +172,8 @@ pub struct Request {
     pub user: Option<u64>,
     /// That of the team for which the caller works.
     pub team: Option<u64>,
+    /// Whether that team has made the caller's User.
+    pub is_of_teams_user: bool,
 }
 
 /// An authenticated caller.
@@ -364,6 +366,9 @@ impl Exchange {
         self.request.user = self.session().map(|session| share::key(&session.user.reference.uid));
         self.request.team =
             share::caller_team(self.request.route.as_deref(), self.session().map(AsRef::as_ref)).map(share::key);
+        if self.request.team.is_some() {
+            self.request.is_of_teams_user = self.session().is_some_and(|session| session.user.team().is_some());
+        }
         if self.request.permit.as_ref().is_some_and(RequestPermit::is_reserved) {
             return self.request.charge_reserved();
         }

@@ -141,6 +141,7 @@ impl Exchange {
                 permit: None,
                 user: None,
                 team: None,
+                is_of_teams_user: false,
             },
             caller: None,
             outcome: Outcome { received_bytes: declared_bytes.unwrap_or_default(), ..Outcome::default() },

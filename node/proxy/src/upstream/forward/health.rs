@@ -22,7 +22,9 @@ const OVERDUE_FACTOR: u64 = 4;
 /// The caller of a request that has this key.
 pub(crate) fn caller(request: &Request, key: u64, is_sticky: bool) -> Caller {
     let id = request.owner().caller;
-    let sender = Sender { party: request.team.or(request.user), id: request.user.unwrap_or(id) };
+    // A person may be a member of several teams, and would count once for each.
+    let team = request.team.filter(|_| request.is_of_teams_user);
+    let sender = Sender { party: team.or(request.user), id: request.user.unwrap_or(id) };
     Caller { id, key, is_sticky, sender }
 }
 

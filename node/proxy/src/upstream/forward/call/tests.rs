@@ -148,6 +148,7 @@ fn callers_request() -> exchange::Request {
         permit: None,
         user: None,
         team: None,
+        is_of_teams_user: false,
     }
 }
 
