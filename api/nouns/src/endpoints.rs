@@ -82,7 +82,7 @@ pub fn write(holder: &mut Value, field: &Field, values: &[String]) -> Result<(),
             }
         }
     }
-    // An only URL gets all requests. The server refuses its weight 0.
+    // An only URL gets all requests. Its weight 0 moves them to a standby.
     if weights.len() == 1 && weights[0] > 0 {
         weights.clear();
     }
@@ -98,9 +98,10 @@ pub fn write_own(draft: &mut Draft, field: &Field, values: &[String]) -> Result<
     let mut holder = draft.at(owner).clone();
     write(&mut holder, field, values)?;
 
-    let looks_weighted = values.len() > 1 && values.iter().all(|value| split_weight(value).is_some());
+    let looks_weighted = !values.is_empty() && values.iter().all(|value| split_weight(value).is_some());
     if looks_weighted && holder["weights"].is_null() {
-        let message = "the URLs end alike, so that end counts as their path; for equal shares, leave out the weights";
+        let message =
+            "the `=N` at the end counts as part of the path; for equal shares or a single URL, leave out the weights";
         draft.warn(field.name, message.to_owned());
     }
     for member in ["upstream", "weights"] {
@@ -117,11 +118,11 @@ fn split_weight(value: &str) -> Option<(&str, u32)> {
 /// A path or query may end like a weight. So that end is one only where the URLs would otherwise be invalid, or change their path.
 fn are_weighted(holder: &Value, values: &[String]) -> bool {
     let stored = json::texts(&holder["upstream"]);
-    let weighted_path = stored.first().filter(|_| !holder["weights"].is_null()).map(|url| path(url));
+    let stored_path = stored.first().map(|url| path(url));
     let has_one_path = values.windows(2).all(|pair| path(&pair[0]) == path(&pair[1]));
 
     let mut paths = values.iter().filter_map(|value| split_weight(value)).map(|(url, _)| path(url));
-    paths.any(|own| own.is_empty() || !has_one_path || weighted_path == Some(own))
+    paths.any(|own| own.is_empty() || !has_one_path || stored_path == Some(own))
 }
 
 /// With its query.

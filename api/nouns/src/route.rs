@@ -119,6 +119,13 @@ fn removed(draft: &mut Draft, route: &Value) -> Result<(), Error> {
     } else if !route["allow"].is_null() || !route["require"].is_null() {
         draft.lift("route", format!("without its route, `{path}` has only the rules of the paths around it"));
     }
+
+    let is_inside =
+        |inner: &&Value| inner != &route && self::path(inner).starts_with(&format!("{}/", path.trim_end_matches('/')));
+    let has_only_credential = |inner: &Value| inner["upstream"].is_null() && !inner["upstreamAuth"].is_null();
+    if !route["upstream"].is_null() && draft.items(LIST).iter().filter(is_inside).any(has_only_credential) {
+        draft.lift("route", format!("without `{path}`, a route under it sends its credential to another upstream"));
+    }
     Ok(())
 }
 

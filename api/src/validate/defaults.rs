@@ -14,6 +14,10 @@ pub(super) fn check(defaults: &Defaults, report: &mut Report) {
     }
     if let Some(block) = &defaults.cors {
         cors::check("spec.defaults.cors", block, report);
+        let has_origins = !block.allow_origin_string_match.is_empty() || !block.allow_origin_patterns.is_empty();
+        if block.allow_credentials && !has_origins && !block.allow_cluster_services {
+            report.add("spec.defaults.cors", "allows credentials, but no origin; name the origins too");
+        }
     }
 
     let Some(header) = &defaults.header else { return };

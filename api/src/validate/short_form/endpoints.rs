@@ -23,12 +23,13 @@ pub(super) fn check(spec: &Spec, owner: &str, endpoints: Endpoints<'_>, report: 
     }
 }
 
-fn weights(field: &str, Endpoints { urls, weights, .. }: Endpoints<'_>, report: &mut Report) {
-    if urls.len() < 2 {
+fn weights(field: &str, Endpoints { urls, weights, standby, .. }: Endpoints<'_>, report: &mut Report) {
+    // With a standby, weights of 0 move all requests there.
+    if urls.len() + standby.len() < 2 {
         report.add(field, "needs a list of several URLs in the `upstream` beside it");
     } else if weights.len() != urls.len() {
         report.add(field, format!("needs {} numbers, one for each URL of `upstream`", urls.len()));
-    } else if weights.iter().all(|weight| *weight == 0) {
+    } else if standby.is_empty() && weights.iter().all(|weight| *weight == 0) {
         report.add(field, "all weights are 0; to stop all traffic, set `spec.isDisabled`");
     }
 }

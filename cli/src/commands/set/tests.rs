@@ -254,6 +254,11 @@ fn the_end_of_a_path_is_a_weight_only_where_it_can_be_nothing_else() {
         (&plain, "upstream=a:80=5,b:80=5", json!({ "upstream": ["a:80", "b:80"], "weights": [5, 5] })),
         (&plain, "upstream=http://a/v1=9,http://b/v1=1", weighted.clone()),
         (&weighted, "upstream=http://a/v1=9", json!({ "upstream": "http://a/v1" })),
+        (
+            &json!({ "upstream": "http://a/v1" }),
+            "upstream=http://a/v1=5,http://b/v1=5",
+            json!({ "upstream": ["http://a/v1", "http://b/v1"], "weights": [5, 5] }),
+        ),
         (&weighted, "upstream=http://a/v1,http://b/v1", json!({ "upstream": ["http://a/v1", "http://b/v1"] })),
     ] {
         let outcome = open(&octelium_nouns::SERVICE, &[service(before.clone())]).write(&input(words)).unwrap();
