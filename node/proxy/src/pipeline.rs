@@ -639,7 +639,9 @@ pub(crate) async fn serve(
     if cx.routes.may_meter(route) {
         Box::pin(metering::admit(cx, exchange)).await?;
     }
-    plugins::limit_key(cx, exchange).await?;
+    if let Some(of_key) = plugins::limit_of_key(exchange) {
+        Box::pin(plugins::limit_key(cx, exchange, of_key)).await?;
+    }
     // A copy that a cache sends has no record.
     let shadows: &[_] = if exchange.outcome.is_background { &[] } else { &config.shadows };
     if !(selected.is_empty() && shadows.is_empty()) {

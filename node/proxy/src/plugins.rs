@@ -33,7 +33,7 @@ use octelium_policy::Context;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::{
-    rate_limit::{Receipts, is_of_limit, limit_key, refund, spend},
+    rate_limit::{Receipts, is_of_limit, limit_key, limit_of_key, refund, spend},
     snapshot::edit_head,
 };
 use super::{

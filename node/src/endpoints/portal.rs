@@ -31,8 +31,8 @@ use crate::telemetry::own;
 /// Whether it is a path of the console or of public documentation. Both are there even if no log-in is offered, unless a Service
 /// has the domain.
 pub fn serves_without_login(path: &str, routes: &Routes) -> bool {
-    let is_page = entrance::is_path(path) || portal::is_public_documentation(path, routes);
-    (is_page || portal::asset(path).is_some()) && routes.route(&routes.domain).is_none()
+    let is_page = || entrance::is_path(path) || portal::is_public_documentation(path, routes);
+    routes.route(&routes.domain).is_none() && (is_page() || portal::asset(path).is_some())
 }
 
 pub(crate) async fn answer(

@@ -177,6 +177,7 @@ fn code_that_serves_a_request_knows_no_caller_at_an_anonymous_route() {
         any_of(".session() exchange.caller"),
         "node/proxy/src/a2a/marks.rs: inherit may_inherit of
          node/proxy/src/plugins/cache.rs: send
+         node/proxy/src/plugins/rate_limit.rs: limit_of_key
          node/proxy/src/upstream/error_pages.rs: fetch
          node/proxy/src/upstream/forward/destinations.rs: destinations
          node/proxy/src/upstream/mirrors.rs: start_all",

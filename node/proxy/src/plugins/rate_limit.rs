@@ -9,7 +9,7 @@ use octelium_actors::{
 };
 use octelium_plugins::{
     Spent,
-    rate_limit::{Claim, Mode, RateLimit, Receipt},
+    rate_limit::{Claim, KeyLimit, Mode, RateLimit, Receipt},
 };
 
 use crate::{
@@ -64,18 +64,21 @@ fn give_back(proxy: &Proxy, Receipt { counter, token }: Receipt) {
     }
 }
 
-/// Counts a request in the rate limit of its API key, if that has one.
+/// The rate limit of the request's API key, if that has one.
 #[inline]
-pub(crate) async fn limit_key(cx: RouteContext<'_>, exchange: &mut Exchange) -> Result<(), Rejection> {
-    let Some(of_key) = exchange.disclosed_session().and_then(|session| session.credential.rate_limit.as_ref()) else {
-        return Ok(());
-    };
-    // The request that has caused this one was counted.
-    if exchange.request.tool.is_some() || exchange.outcome.is_background {
-        return Ok(());
-    }
+pub(crate) fn limit_of_key(exchange: &Exchange) -> Option<Arc<KeyLimit>> {
+    let of_key = exchange.session()?.credential.rate_limit.as_ref()?;
+    // The request that has caused a tool's or a cache's was counted.
+    let is_exempt = exchange.request.tool.is_some() || exchange.outcome.is_background;
+    (!is_exempt && exchange.disclosed_session().is_some()).then(|| Arc::clone(of_key))
+}
 
-    let of_key = Arc::clone(of_key);
+/// Counts a request in that limit.
+pub(crate) async fn limit_key(
+    cx: RouteContext<'_>,
+    exchange: &mut Exchange,
+    of_key: Arc<KeyLimit>,
+) -> Result<(), Rejection> {
     let (guard, watched, effects) = exchange.guarded();
     let asker = (watched.request, watched.caller.map(|caller| &caller.session));
     let spending = pin!(spend(cx.proxy, cx.route, asker, &of_key.limit, &of_key.key));
