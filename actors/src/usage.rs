@@ -15,7 +15,7 @@ use std::{
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use octelium_api::Object;
 pub use octelium_consensus::state::usage::Sums;
-use octelium_consensus::state::usage::{Labels, OTHER};
+use octelium_consensus::state::usage::{Labels, OTHER, is_of_api};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::{Mutex, MutexGuard};
 use smallvec::SmallVec;
@@ -31,6 +31,8 @@ use crate::{
 const SHARDS: usize = 64;
 /// Beyond so many rows in a shard, new ones lose the names that callers choose.
 const ROWS_MAX: usize = 16_384;
+/// With so many rows in a shard, metered requests are collected as soon as calls to models are.
+const URGENT_ROWS: usize = 1_536;
 /// A model's name is cut off after so many bytes.
 const MODEL_BYTES_MAX: usize = 128;
 /// The longest wait for the journal.
@@ -70,6 +72,8 @@ pub struct Ledger {
     shards: Box<[Shard]>,
     hasher: DefaultHashBuilder,
     is_dirty: AtomicBool,
+    /// Whether the changes are more than a few rows of metered requests, which may wait longer.
+    is_urgent: AtomicBool,
     pub(crate) wake: Notify,
     pub(crate) journal: Flush,
 }
@@ -127,6 +131,7 @@ pub struct Call {
     number: u64,
     hash: u64,
     labels: Arc<Labels>,
+    is_to_model: bool,
 }
 
 impl Default for Ledger {
@@ -135,6 +140,7 @@ impl Default for Ledger {
             shards: (0..SHARDS).map(|_| Shard::default()).collect(),
             hasher: DefaultHashBuilder::default(),
             is_dirty: AtomicBool::new(false),
+            is_urgent: AtomicBool::new(false),
             wake: Notify::new(),
             journal: Flush::default(),
         }
@@ -159,7 +165,8 @@ impl Ledger {
     ) -> Call {
         names.model = &names.model[..names.model.floor_char_boundary(MODEL_BYTES_MAX)];
         let shard = own_shard();
-        let mut table = self.change(shard);
+        let is_to_model = !is_of_api(names.provider);
+        let mut table = self.change(shard, is_to_model);
         if table.changes.rows.len() >= ROWS_MAX {
             (names.model, names.end_user) = (OTHER, if names.end_user.is_empty() { "" } else { OTHER });
         }
@@ -168,7 +175,7 @@ impl Ledger {
         let known = table.changes.rows.find(hash, |(_, labels, _)| names.are(labels));
         let labels = known.map_or_else(|| Arc::new(names.to_labels()), |(_, labels, _)| Arc::clone(labels));
         table.begun += 1;
-        let call = Call { ledger: Arc::clone(self), shard, number: table.begun, hash, labels };
+        let call = Call { ledger: Arc::clone(self), shard, number: table.begun, hash, labels, is_to_model };
         table.changes.estimates.insert(call.id(), call.estimate(estimate, owed));
         call
     }
@@ -180,7 +187,7 @@ impl Ledger {
 
     /// Notes a charge that belongs to no call.
     pub(crate) fn charge(&self, key: Key, amount: Amount) {
-        self.change(own_shard()).changes.charge(key, amount);
+        self.change(own_shard(), true).changes.charge(key, amount);
     }
 
     pub(crate) fn occupancy(&self) -> Occupancy {
@@ -192,9 +199,14 @@ impl Ledger {
         self.is_dirty.load(SeqCst)
     }
 
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.is_urgent.load(SeqCst)
+    }
+
     /// Takes all changes out.
     pub(crate) fn collect(&self) -> impl Iterator<Item = Changes> {
         self.is_dirty.store(false, SeqCst);
+        self.is_urgent.store(false, SeqCst);
         self.shards.iter().take(THREADS.load(SeqCst)).map(|shard| {
             let mut table = shard.0.lock();
             table.collected = table.begun;
@@ -210,9 +222,11 @@ impl Ledger {
         }
     }
 
-    fn change(&self, shard: usize) -> MutexGuard<'_, Table> {
+    fn change(&self, shard: usize, is_urgent: bool) -> MutexGuard<'_, Table> {
         let table = self.shards[shard].0.lock();
-        if !self.is_dirty() && !self.is_dirty.swap(true, SeqCst) {
+        let raise = |flag: &AtomicBool| !flag.load(SeqCst) && !flag.swap(true, SeqCst);
+        let has_become_urgent = (is_urgent || table.changes.rows.len() >= URGENT_ROWS) && raise(&self.is_urgent);
+        if raise(&self.is_dirty) || has_become_urgent {
             self.wake.notify_one();
         }
         table
@@ -228,7 +242,7 @@ impl Changes {
 impl Call {
     /// Replaces what [`Ledger::begin`] was told.
     pub fn update<'a>(&self, estimate: Sums, owed: impl Iterator<Item = (&'a Hold, u64)>) {
-        let mut table = self.ledger.change(self.shard);
+        let mut table = self.ledger.change(self.shard, self.is_to_model);
         if self.number > table.lost {
             table.changes.estimates.insert(self.id(), self.estimate(estimate, owed));
         }
@@ -238,7 +252,7 @@ impl Call {
     pub fn settle(mut self, sums: Sums, used: impl Iterator<Item = (Hold, u64)>) {
         // Holds take the lock when they are dropped unsettled, so they outlive it.
         let mut holds: SmallVec<[(Hold, u64); 4]> = used.collect();
-        let mut table = self.ledger.change(self.shard);
+        let mut table = self.ledger.change(self.shard, self.is_to_model);
         for (hold, used) in holds.iter_mut().filter(|(hold, _)| hold.is_in(&self.ledger)) {
             hold.end(*used, |key, amount| table.changes.charge(key, amount));
         }
@@ -274,7 +288,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if self.number > 0 {
-            self.end(&mut self.ledger.change(self.shard));
+            self.end(&mut self.ledger.change(self.shard, self.is_to_model));
         }
     }
 }

@@ -36,6 +36,11 @@ const MS: u64 = 1_000_000;
 const TICK_NS: u64 = 5 * MS;
 /// How long calls wait for the journal, and waiting requests for another look.
 const COLLECT_AFTER_NS: u64 = 25 * MS;
+/// Metered requests wait so long for each row of the last collection, which bounds what collecting costs with many callers.
+const COLLECT_AFTER_ROW_NS: u64 = MS;
+const COLLECT_AFTER_MAX_NS: u64 = 1_000 * MS;
+/// Their rows go on growing until the next regular report, unless they fill more batches than this.
+const BATCHES_KEPT_MAX: usize = 3;
 /// Usage waits so long for a report on a budget to take it along.
 const USAGE_WITHIN_NS: u64 = 60_000 * MS;
 /// The same while the journal can't be written.
@@ -90,6 +95,8 @@ pub struct Holder {
     timers: BTreeSet<(u64, Key)>,
     backlog: Backlog,
     collect_at: Option<u64>,
+    /// How long metered requests wait for the journal.
+    collect_after: u64,
     /// When the next batch is sent, even if no share is due.
     batch_at: Option<u64>,
     sent: Option<Sent>,
@@ -138,6 +145,7 @@ impl Holder {
             timers: BTreeSet::new(),
             backlog: Backlog::default(),
             collect_at: None,
+            collect_after: COLLECT_AFTER_NS,
             batch_at: None,
             sent: None,
             not_before: 0,
@@ -250,8 +258,10 @@ impl Holder {
                 }
             }
         }
-        if self.desk.inbox.ledger.is_dirty() {
-            self.collect_at.get_or_insert(now + COLLECT_AFTER_NS);
+        let ledger = &self.desk.inbox.ledger;
+        if ledger.is_dirty() {
+            let latest = now + if ledger.is_urgent() { COLLECT_AFTER_NS } else { self.collect_after };
+            self.collect_at = Some(self.collect_at.map_or(latest, |at| at.min(latest)));
         }
         let may_report = self.sent.is_none() && (self.is_request_due(now) || !self.waiting.is_empty());
         // Only the journal knows what was spent of a part.
@@ -347,7 +357,10 @@ impl Holder {
     /// Moves what workers have noted into the backlog.
     fn collect(&mut self, accounts: &Accounts, now: u64) {
         let ledger = Arc::clone(&self.desk.inbox.ledger);
+        let is_urgent = ledger.is_urgent();
+        let mut rows = 0;
         for changes in ledger.collect() {
+            rows += changes.rows.len() as u64;
             for (key, amount) in changes.charges {
                 let account = accounts.get(&key.id);
                 let moment = self.moment(accounts, account.as_deref(), now);
@@ -368,7 +381,8 @@ impl Holder {
             changes.ended.into_iter().for_each(|call| self.backlog.estimate(call, Spending::default()));
         }
         self.desk.calls_in_flight.store(self.backlog.estimates.len(), Relaxed);
-        let is_full = self.backlog.is_full();
+        self.collect_after = (rows * COLLECT_AFTER_ROW_NS).clamp(COLLECT_AFTER_NS, COLLECT_AFTER_MAX_NS);
+        let is_full = if is_urgent { self.backlog.is_full() } else { self.backlog.batches.len() > BATCHES_KEPT_MAX };
         self.send_batch_by(if is_full || self.mode != Mode::Serving { now } else { now + USAGE_WITHIN_NS });
     }
 

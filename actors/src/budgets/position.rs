@@ -6,7 +6,7 @@ use std::{
 };
 
 use octelium_consensus::state::budgets::{
-    Account, Accounts, Answer, InjectedBug, NEEDS_MAX, Need, Report, spare_target, validity_ns,
+    Account, Accounts, Answer, InjectedBug, NEEDS_MAX, Need, Report, Unit, spare_target, validity_ns,
 };
 
 use super::{
@@ -27,6 +27,9 @@ const REPORT_EVERY_NS: u64 = 10 * SECOND;
 const RESERVATIONS_AHEAD: u64 = 64;
 /// With so many advances between two regular reports, an account is worth a share.
 const ADVANCES_MAX: u32 = 64;
+/// The same two for a Budget in requests, whose calls cost far less than an advance or a report. Its spare stays within a fiftieth.
+const REQUESTS_AHEAD: u64 = 8_192;
+const ADVANCES_OF_REQUESTS_MAX: u32 = 8;
 
 /// What the holder knows when it looks at a share.
 #[derive(Clone, Copy)]
@@ -173,7 +176,8 @@ impl Position {
 
         self.advances += 1;
         let runs_low = self.advances > 1 && self.advanced() > allowance / 2;
-        if self.spare_wanted > 0 || self.advances >= ADVANCES_MAX || runs_low {
+        let advances_max = if self.counts_requests() { ADVANCES_OF_REQUESTS_MAX } else { ADVANCES_MAX };
+        if self.spare_wanted > 0 || self.advances >= advances_max || runs_low {
             let hold = purse.hold(amount, moment.now);
             purse.tell(true);
             return Some(hold);
@@ -192,6 +196,10 @@ impl Position {
             self.spare_wanted = 0;
         }
         retires
+    }
+
+    fn counts_requests(&self) -> bool {
+        self.terms.name.unit() == Unit::Requests
     }
 
     fn has_calls(&self) -> bool {
@@ -380,8 +388,10 @@ impl Position {
             Mode::Drained if !needs.is_empty() => 1,
             Mode::Serving if largest > 0 => {
                 let flow = reserved.saturating_add(needed).saturating_add(used).saturating_mul(4);
+                let of_requests = if self.counts_requests() { REQUESTS_AHEAD.min(self.key.limit / 50) } else { 0 };
+                let ahead = largest.saturating_mul(RESERVATIONS_AHEAD).max(of_requests);
                 // It shrinks slowly, or each burst after a lull would wait for the log until it has grown again.
-                flow.max(largest.saturating_mul(RESERVATIONS_AHEAD)).max(self.spare_wanted / 4 * 3)
+                flow.max(ahead).max(self.spare_wanted / 4 * 3)
             }
             Mode::Serving if now < self.active_at + validity_ns(self.terms.name.window) / 6 * 5 => self.spare_wanted,
             _ => 0,

@@ -57,7 +57,7 @@ def plan(upstream: str) -> list[Json]:
 
 
 def add(directory: Path, tls_port: int, count: int) -> list[str]:
-    """Returns their keys. That of a single customer is issued. Many are imported, which takes one call instead of one for each."""
+    """Returns their keys. That of a single customer is issued. Many are imported, which takes far fewer calls."""
     administrator = Administrator(directory, tls_port)
     names = [f"customer-{number}" for number in range(count)]
     expires = (datetime.now(UTC) + timedelta(days=1)).isoformat()
@@ -74,7 +74,8 @@ def add(directory: Path, tls_port: int, count: int) -> list[str]:
 
     keys = [secrets.token_hex(KEY_CHARS // 2) for _ in names]
     digests = [{"name": name, "sha256": hashlib.sha256(key.encode()).hexdigest()} for name, key in zip(names, keys, strict=True)]
-    administrator.call(CONTROL + "ImportKeys", {"keys": digests})
+    for first in range(0, count, CUSTOMERS_PER_APPLY):
+        administrator.call(CONTROL + "ImportKeys", {"keys": digests[first : first + CUSTOMERS_PER_APPLY]})
     return keys
 
 

@@ -36,6 +36,7 @@ pub struct CompiledBudget {
     pub(super) is_only_for_models: bool,
     pub(super) has_total: bool,
     pub(super) has_caps: bool,
+    has_owner: bool,
     /// See [`super::TokenLimit::needs_cluster_prices`].
     pub(super) needs_cluster_prices: bool,
     subject_kind: SubjectKind,
@@ -125,6 +126,7 @@ impl CompiledBudget {
             is_only_for_models: is_only_for_models(spec),
             has_total: !spec.total.is_empty(),
             has_caps,
+            has_owner: name::suffix(object.name()).is_some(),
             needs_cluster_prices: needs_cluster_prices(spec),
             subject_kind,
             filter: filter.map(Box::new),
@@ -192,7 +194,7 @@ impl CompiledBudget {
 
     /// The team that can change it.
     pub(super) fn owner(&self) -> Option<&str> {
-        name::suffix(&self.name)
+        self.has_owner.then(|| name::suffix(&self.name))?
     }
 
     pub(super) fn has_enforced_total(&self) -> bool {
