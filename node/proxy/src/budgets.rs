@@ -34,7 +34,8 @@ pub(crate) fn limits_of(
     end_user: &str,
     unix_nanos: i64,
 ) -> Result<(Limits, Limits), Rejection> {
-    let (mut real, mut shadows) = (Limits::new(), Limits::new());
+    let mut real = Limits::new();
+    let mut shadows = Limits::new();
     // These come first, or a Budget that is spent too would promise a renewal.
     for task in spender.session.into_iter().flat_map(|session| session.tasks()).rev() {
         real.extend(task.limit.as_ref().map(|limit| (limit.clone(), Rc::from(&*task.id))));
@@ -216,7 +217,8 @@ fn part_spent(limit: &TokenLimit) -> Rejection {
 }
 
 fn stranded(limit: &TokenLimit, left: u64) -> String {
-    let (name, left) = (name(limit), amount(limit, left));
+    let name = name(limit);
+    let left = amount(limit, left);
     format!(
         "{name} has {left} left, but a node that crashed or is cut off holds too much of that; an administrator can free it \
          with `octeliumctl release ratelimits`"
@@ -224,6 +226,7 @@ fn stranded(limit: &TokenLimit, left: u64) -> String {
 }
 
 fn blocked(limit: &TokenLimit, left: u64) -> String {
-    let (name, left) = (name(limit), amount(limit, left));
+    let name = name(limit);
+    let left = amount(limit, left);
     format!("{name} has {left} left, but other requests have reserved too much of that; try again in a few seconds")
 }

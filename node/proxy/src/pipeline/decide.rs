@@ -35,7 +35,8 @@ pub(crate) struct Decided {
 pub(crate) fn decide(cx: RouteContext<'_>, exchange: &Exchange, now: Now) -> Decided {
     let RouteContext { proxy, route, .. } = cx;
     if let Some(config) = configure::settled(exchange, route) {
-        let (config, headers) = (Ok(Some(config.clone())), Ok(EvaluatedHeaders::default()));
+        let config = Ok(Some(config.clone()));
+        let headers = Ok(EvaluatedHeaders::default());
         return Decided { decision: access::ANONYMOUS, config, headers, selected: Ok(Vec::new()) };
     }
     let context = RequestContext::new(&exchange.request, None);

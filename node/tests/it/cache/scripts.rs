@@ -83,7 +83,8 @@ async fn the_cache_is_bypassed_if_later_edits_decide_whether_a_script_runs() {
 
 #[tokio::test]
 async fn apply_warns_where_a_cache_would_give_one_callers_response_to_the_next() {
-    let (cluster, upstream) = (Cluster::start().await, scripted().await);
+    let cluster = Cluster::start().await;
+    let upstream = scripted().await;
     let warnings = async |service: Value| {
         let mut all = cluster.api.apply(&[service]).await.results.remove(0).warnings;
         all.retain(|warning| warning.contains("pluginOrder"));
