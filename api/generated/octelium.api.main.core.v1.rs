@@ -4769,6 +4769,10 @@ pub mod service {
                 /// The provider gets each caller's own credential, in place of `auth`. Targets don't inherit it. Default: false. Since level 23.
                 #[prost(bool, tag = "10028")]
                 pub from_caller: bool,
+                /// Models without a price are charged at an estimate. Providers and targets inherit it. Default: Budgets in dollars refuse
+                /// them. Since level 29.
+                #[prost(bool, tag = "10029")]
+                pub estimate_prices: bool,
             }
             /// Nested message and enum types in `LLM`.
             pub mod llm {
@@ -6902,6 +6906,9 @@ pub mod service {
                     pub not_after: ::prost::alloc::vec::Vec<
                         ::prost::alloc::string::String,
                     >,
+                    /// Its models without a price are charged at an estimate. Default: Budgets in dollars refuse them. Since level 29.
+                    #[prost(bool, tag = "14")]
+                    pub estimate_prices: bool,
                 }
                 /// Nested message and enum types in `Provider`.
                 pub mod provider {

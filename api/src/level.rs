@@ -65,8 +65,10 @@ impl Level {
     pub const SELECTORS: Self = Self(27);
     /// Prices and Budgets for requests, standbys, circuit breakers, and a Namespace's defaults.
     pub const METERING: Self = Self(28);
+    /// Estimates for what the catalog doesn't know, tables of prices that refresh, and routes and betas that an administrator opens.
+    pub const ESTIMATES: Self = Self(29);
     /// This program's level.
-    pub const CURRENT: Self = Self::METERING;
+    pub const CURRENT: Self = Self::ESTIMATES;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

@@ -29,8 +29,12 @@ const AFTER_0_5: [&str; (Level::AGENTS.0 - Level::TASKS.0) as usize] = [
 
 /// A manifest for each level that 0.6.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
 /// Level 26 adds nothing to manifests.
-const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] =
-    [None, Some(include_str!("upgrade/selectors.yaml")), Some(include_str!("upgrade/metering.yaml"))];
+const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] = [
+    None,
+    Some(include_str!("upgrade/selectors.yaml")),
+    Some(include_str!("upgrade/metering.yaml")),
+    Some(include_str!("upgrade/estimates.yaml")),
+];
 
 /// What an upgrade can begin with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

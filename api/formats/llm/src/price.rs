@@ -10,9 +10,10 @@ mod own;
 mod period;
 mod quote;
 mod storage;
+mod unknown;
 
 use self::period::Period;
-pub use self::{quote::Quote, storage::Storage};
+pub use self::{quote::Quote, storage::Storage, unknown::Unknown};
 use crate::{Media, Prompt, Reading, Units, Usage, json::Json};
 
 const MILLION: u64 = 1_000_000;
