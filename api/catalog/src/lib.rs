@@ -21,6 +21,8 @@ pub static SOURCES: &str = include_str!("../models/sources.txt");
 /// What those lack or have wrong.
 pub static CORRECTIONS: [&str; 2] =
     [include_str!("../corrections/prices.json"), include_str!("../corrections/parameters.json")];
+/// What holds for more than one model. A loaded table may add to it, in its member `octelium_rules`.
+pub static RULES: &str = include_str!("../rules.json");
 
 /// The tokens of tiktoken's `cl100k_base` in the order of their IDs, each after a byte with its length.
 pub static VOCABULARY: &[u8] = include_bytes!("../models/cl100k_base.bin");

@@ -3,12 +3,14 @@
 mod lookup;
 mod names;
 mod parameters;
+mod rules;
 mod site;
 mod table;
 
 pub use self::parameters::Parameters;
 pub use self::{
     lookup::{Description, Tables},
+    rules::{Beta, Betas, Rules},
     site::Site,
     table::{BYTES_MAX, Entry, Invalid, Source, Table, built_in},
 };

@@ -200,7 +200,7 @@ fn to_vertex(route: &Recognized, body: Json<'_>, target: &Target<'_>, losses: &m
     if target.anthropic_betas.contains("prompt-caching-scope") {
         vertex::remove_cache_scopes(body, &mut changes);
     }
-    let betas = vertex::betas(target.anthropic_betas, losses);
+    let betas = vertex::betas(target, losses);
     let out = edit::apply(Json::new(&rewritten(route, body, target, losses)), &changes);
     Translated { betas, ..Translated::new(target, route.endpoint, stream.raw() == b"true", out, None) }
 }

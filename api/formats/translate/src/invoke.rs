@@ -21,27 +21,6 @@ use crate::{
     schema::Survey,
 };
 
-/// The caller's beta, and what a body has if it uses that. Older models refuse newer betas, which Claude Code always names.
-const BETAS: [(&str, &str); 15] = [
-    ("compact-2026-01-12", "\"compact"),
-    ("compact-2026-09-04", "\"compact"),
-    ("computer-use-2025-01-24", ""),
-    ("computer-use-2025-11-24", ""),
-    ("context-1m-2025-08-07", ""),
-    ("context-management-2025-06-27", ""),
-    ("dangerous-tool-use-2026-09-03", "\"safeguards\""),
-    ("effort-2025-11-24", "\"effort\""),
-    ("fine-grained-tool-streaming-2025-05-14", ""),
-    ("inline-tools-2026-09-15", ""),
-    ("mid-conversation-output-config-2026-07-01", "\"output_config\""),
-    ("mid-conversation-tool-changes-2026-07-01", ""),
-    ("thinking-binding-controls-2026-08-01", ""),
-    ("thinking-display-updates-2026-08-18", "\"updates\""),
-    (TOOL_SEARCH, "\"defer_loading\""),
-];
-/// Bedrock's name for Anthropic's `advanced-tool-use-2025-11-20`.
-pub const TOOL_SEARCH: &str = "tool-search-tool-2025-10-19";
-
 /// Whether the model takes a request as it is. Any other is fitted to it, and goes through Converse.
 pub fn takes(body: Json<'_>, target: &Target<'_>) -> bool {
     let model = target.provider.facts.parameters;
@@ -94,15 +73,16 @@ pub fn write(body: Json<'_>, target: &Target<'_>, losses: &mut Losses) -> Vec<u8
         }
     }
     let mut out = copier.out;
+    let taken = &target.rules.betas.bedrock;
     let named = target.anthropic_betas.split(',').map(|beta| beta.trim().as_bytes()).chain(betas.items().map(text));
-    let named: Vec<_> =
-        named.map(|beta| if beta == b"advanced-tool-use-2025-11-20" { TOOL_SEARCH.as_bytes() } else { beta }).collect();
-    let is_unknown = |beta: &&&[u8]| !beta.is_empty() && BETAS.iter().all(|(known, _)| known.as_bytes() != **beta);
-    named.iter().filter(is_unknown).for_each(|beta| losses.hint(&String::from_utf8_lossy(beta)));
+    let named: Vec<_> = named.filter(|name| !name.is_empty()).collect();
+    let is_unknown = |name: &&&[u8]| !taken.iter().any(|beta| beta.is_called(name));
+    named.iter().filter(is_unknown).for_each(|name| losses.hint(&String::from_utf8_lossy(name)));
     list_member(&mut out, "anthropic_beta", |out| {
-        for (beta, sign) in BETAS {
-            if named.contains(&beta.as_bytes()) && memchr::memmem::find(body.raw(), sign.as_bytes()).is_some() {
-                put!(out, r#""$","#, beta);
+        for beta in taken {
+            // Older models refuse newer betas, which Claude Code always names.
+            if named.iter().any(|name| beta.is_called(name)) && beta.is_used_by(body) {
+                put!(out, r#""$","#, beta.name());
             }
         }
     });

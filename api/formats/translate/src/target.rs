@@ -3,7 +3,7 @@
 use octelium_llm::{
     Overrides, Protocol, Reasoning, catalog,
     json::{self, Json},
-    model::Facts,
+    model::{Facts, Rules},
 };
 
 /// The version that translations ask Anthropic for, unless the target names another.
@@ -61,6 +61,8 @@ pub struct Target<'a> {
     pub anthropic_version: Option<&'a str>,
     /// The caller's `anthropic-beta`.
     pub anthropic_betas: &'a str,
+    /// The catalog's rules, which say which betas a cloud takes.
+    pub rules: &'a Rules,
     /// Whether a caller of Gemini wants a stream as a JSON array instead of server-sent events.
     pub wants_array: bool,
     /// The most tokens of output, whatever the caller asks for.

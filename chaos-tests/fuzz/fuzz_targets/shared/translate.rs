@@ -4,7 +4,7 @@ use octelium_llm::{
     Endpoint, Framing, Prompt, Protocol, Reading, Recognized, Rewrite, catalog,
     json::{Json, check},
     model::Parameters,
-    model::{Site, Tables},
+    model::{Rules, Site, Tables},
     tokens,
 };
 use octelium_translate::{
@@ -45,6 +45,7 @@ pub fn target(protocol: Protocol) -> Target<'static> {
         base: "",
         anthropic_version: None,
         anthropic_betas: "",
+        rules: Rules::built_in(),
         wants_array: false,
         output_max: None,
         default_output_max: None,

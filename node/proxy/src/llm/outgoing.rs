@@ -378,6 +378,7 @@ impl Incoming {
                 && matches!(provider.protocol, Protocol::Anthropic | Protocol::Bedrock);
             is_used.then(|| request.headers.get_all(name).map(String::from_utf8_lossy).collect::<Vec<_>>().join(","))
         });
+        let with_rules = betas.as_ref().and_then(|_| request.route.clone());
         // A ceiling has reserved only its own default.
         let has_ceiling = plan.limits.iter().any(|(limit, _)| limit.needs_bound());
         let of_model = required_maximum(candidate).filter(|_| !has_ceiling);
@@ -396,6 +397,7 @@ impl Incoming {
         let work = move |body: &[u8]| {
             let overrides = &target.overrides;
             let caller_id = caller_id.or_else(|| passes_user.then(|| super::dialect::user_for_anthropic(body))?);
+            let tables = with_rules.as_ref().and_then(|route| route.llm.as_ref()?.prices.tables().ok());
             let target = translate::Target {
                 provider,
                 model: &model,
@@ -404,6 +406,7 @@ impl Incoming {
                 base: &target.api_for(&model).base,
                 anthropic_version: anthropic_version(&target).or(version.as_deref()),
                 anthropic_betas: betas.as_deref().unwrap_or_default(),
+                rules: tables.unwrap_or_default().cluster.rules(),
                 wants_array,
                 output_max: lowered.or(output_max),
                 default_output_max: output_max.or(of_model),

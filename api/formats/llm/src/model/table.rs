@@ -10,14 +10,20 @@ pub use self::{
     entry::{Entry, Source},
     file::{BYTES_MAX, Invalid},
 };
+use super::Rules;
 use crate::{
     catalog::{self, CORRECTIONS, MEMBERS, MODELS, Provider, SOURCES},
     json::Json,
 };
 
-/// Entries, in the order of their keys' hashes.
+/// What is known of models.
 #[derive(Debug, Default)]
-pub struct Table(Box<[Entry]>);
+pub struct Table {
+    /// They are in the order of their keys' hashes.
+    entries: Box<[Entry]>,
+    /// The built-in rules with those that a loaded file adds, if it has any.
+    rules: Option<Box<Rules>>,
+}
 
 /// The table that the program comes with.
 pub fn built_in() -> &'static Table {
@@ -48,24 +54,29 @@ impl Table {
     fn new(mut entries: Vec<Entry>) -> Self {
         entries.sort_by_cached_key(|entry| entry.hash);
         entries.dedup_by(|later, first| later.hash == first.hash && later.key().eq_ignore_ascii_case(first.key()));
-        Self(entries.into())
+        Self { entries: entries.into(), rules: None }
+    }
+
+    /// What holds for more than one model.
+    pub fn rules(&self) -> &Rules {
+        self.rules.as_deref().unwrap_or_else(|| Rules::built_in())
     }
 
     /// The entry with this key, in any case.
     pub fn get(&self, key: &str) -> Option<&Entry> {
-        self.position(key).map(|index| &self.0[index])
+        self.position(key).map(|index| &self.entries[index])
     }
 
     fn position(&self, key: &str) -> Option<usize> {
         let hash = hash(key);
-        let first = self.0.partition_point(|entry| entry.hash < hash);
-        let mut same = self.0[first..].iter().take_while(|entry| entry.hash == hash);
+        let first = self.entries.partition_point(|entry| entry.hash < hash);
+        let mut same = self.entries[first..].iter().take_while(|entry| entry.hash == hash);
         Some(first + same.position(|entry| entry.key().eq_ignore_ascii_case(key))?)
     }
 
     /// All entries, in no useful order.
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
-        self.0.iter()
+        self.entries.iter()
     }
 }
 

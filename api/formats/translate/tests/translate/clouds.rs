@@ -1,7 +1,10 @@
 //! Bedrock and Vertex AI, which take their makers' formats with differences.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use octelium_llm::Protocol::{self, Anthropic, Bedrock, Gemini};
+use octelium_llm::{
+    Protocol::{self, Anthropic, Bedrock, Gemini},
+    model::Table,
+};
 use octelium_translate::{Target, needs_translation, request};
 use serde_json::json;
 
@@ -41,6 +44,33 @@ fn bedrock_gets_messages_without_what_it_would_refuse() {
     assert_eq!(translated.dropped, ["claude-code-20250219", "context_management", "scope", "temperature"]);
     let search = json!({ "tools": [{ "type": "web_search_20250305", "name": "web_search" }] });
     assert_eq!(translate(MESSAGES, search, &target).unwrap_err().param, "tools.web_search_20250305");
+}
+
+#[test]
+fn a_loaded_table_adds_betas_but_none_that_changes_access_or_cost() {
+    let added = json!([
+        { "name": "later-2027-03-01", "aliases": ["early-2027-02-01"], "newer": true },
+        { "name": "unused-2027-03-01", "usedBy": "absent" },
+        { "name": "effort-2025-11-24" },
+        { "name": "mcp-client-2027-03-01" },
+        { "name": "fast-mode-2026-02-01", "aliases": ["harmless"] },
+        { "name": "a\",\"fast-mode-2026-02-01", "aliases": ["harmless"] },
+        7,
+    ]);
+    let file = json!({
+        "gpt-5": { "litellm_provider": "openai", "input_cost_per_token": 1e-6 },
+        "octelium_rules": { "betas": { "bedrock": added, "vertex": added, "closed": [] } },
+    });
+    let table = Table::over_built_in(file.to_string().as_bytes());
+    let rules = table.rules();
+    let anthropic_betas = "early-2027-02-01,unused-2027-03-01,effort-2025-11-24,mcp-client-2027-03-01,harmless";
+
+    let bedrock = Target { anthropic_betas, rules, ..named(Bedrock, SONNET) };
+    assert_eq!(sent(MESSAGES, json!({}), &bedrock).0["anthropic_beta"], json!(["later-2027-03-01"]));
+
+    let vertex = Target { anthropic_betas, rules, ..on_vertex(Anthropic, "claude-sonnet-5") };
+    let kept = greet(MESSAGES, &vertex).unwrap().betas;
+    assert_eq!(kept.as_deref(), Some("later-2027-03-01,unused-2027-03-01,effort-2025-11-24"));
 }
 
 #[test]

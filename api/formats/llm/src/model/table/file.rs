@@ -6,7 +6,9 @@ use std::{
     io::Read,
 };
 
-use super::{Entry, MEMBERS, Source, Table, built_in, corrections::is_same, is_about_price, object, provider_of};
+use super::{
+    Entry, MEMBERS, Rules, Source, Table, built_in, corrections::is_same, is_about_price, object, provider_of,
+};
 use crate::{
     catalog::{self, Provider},
     json::{self, Json, Malformed, Member},
@@ -22,6 +24,8 @@ const PART_BYTES: usize = 16 << 10;
 const KEY_BYTES_MAX: usize = 512;
 /// The members of LiteLLM's file that aren't models.
 const NO_MODELS: [&[u8]; 2] = [b"sample_spec", b"fallback_generalizations"];
+/// The member that adds to the [`Rules`]. It is bounded like an entry, and older versions skip it as one without a provider.
+const RULES: &str = "octelium_rules";
 
 /// Why a table is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +68,7 @@ impl Table {
     pub fn load(bytes: &[u8]) -> Result<(Self, usize), Invalid> {
         check_form(bytes)?;
         let (table, mut count, mut has_prices) = (Self::over_built_in(bytes), 0, false);
-        for (model, entry) in entries(bytes) {
+        for (model, entry) in entries(bytes).filter(|(key, _)| key != RULES) {
             if let Some(member) = entry.members().find(|member| is_negative(member.value, 4)) {
                 return Err(Invalid::NoPrice { model, member: String::from_utf8_lossy(&member.key).into() });
             }
@@ -97,8 +101,13 @@ impl Table {
             Entry::new(entry.key().into(), entry.json().raw().into(), entry.provider, entry.source)
         };
         let mut aliases = Vec::new();
+        let mut rules = None;
         let models = streamed(file).filter_map(|(key, text)| {
             let entry = Json::new(&text);
+            if key == RULES {
+                rules = Some(Box::new(Rules::over_built_in(entry)));
+                return None;
+            }
             let [named, alias] = entry.pick(["litellm_provider", "alias_of"]);
             if let Some(model) = alias.text() {
                 aliases.push((key, text.clone(), model.into_owned()));
@@ -108,12 +117,12 @@ impl Table {
                 provider_of(&key, entry).or_else(|| built_in().get(&key).filter(|_| !named.is_set())?.provider)?;
             Some(read(key, entry, provider))
         });
-        let table = Self(built_in().iter().map(copy).collect()).with(models);
+        let table = Self { entries: built_in().iter().map(copy).collect(), rules: None }.with(models);
         let aliases = aliases
             .into_iter()
             .filter_map(|(key, text, model)| Some(read(key, Json::new(&text), table.get(&model)?.provider?)));
         let aliases: Vec<_> = aliases.collect();
-        table.with(aliases)
+        Self { rules, ..table.with(aliases) }
     }
 
     /// Replaces the entries of the same keys, and adds the others.
@@ -121,11 +130,11 @@ impl Table {
         let mut added = Vec::new();
         for entry in entries {
             match self.position(entry.key()) {
-                Some(index) => self.0[index] = entry,
+                Some(index) => self.entries[index] = entry,
                 None => added.push(entry),
             }
         }
-        if added.is_empty() { self } else { Self::new(self.0.into_iter().chain(added).collect()) }
+        if added.is_empty() { self } else { Self::new(self.entries.into_iter().chain(added).collect()) }
     }
 }
 
