@@ -56,7 +56,7 @@ impl Facts {
         Self { input_max: self.input_max.map(|tokens| tokens.max(1_000_000)), ..self }
     }
 
-    fn read(name: &str, entry: Json<'_>) -> Self {
+    fn read(rules: &Rules, name: &str, entry: Json<'_>) -> Self {
         let [mode, input, output, images, tools, caching] = entry.pick([
             "mode",
             "max_input_tokens",
@@ -79,7 +79,7 @@ impl Facts {
             takes_images: images.raw() == b"true",
             takes_tools: tools.raw() == b"true",
             caches_prompts: caching.raw() == b"true",
-            parameters: Parameters::read(name, entry),
+            parameters: Parameters::read_by(rules, name, entry),
         }
     }
 }

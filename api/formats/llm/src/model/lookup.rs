@@ -2,14 +2,18 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::{Entry, Facts, Mode, Site, Source, Table, built_in, names, table::prefixes};
-use crate::{catalog::Provider, json::Json, price::Price};
+use super::{Entry, Facts, Mode, Site, Source, Table, built_in, names, rules::texts, table::prefixes};
+use crate::{
+    catalog::{Provider, RULES},
+    json::Json,
+    price::Price,
+};
 
-/// The providers whose names mean the same model wherever it is served.
-static MAKERS: LazyLock<[(&[&str], Site); 3]> = LazyLock::new(|| {
-    let at = |name| Site::new(Provider::named(name), "", "");
-    let of_openai = &["gpt-", "chatgpt-", "codex-", "o1", "o3", "o4", "ft:", "text-embedding-"];
-    [(of_openai, at("openai")), (&["claude-"], at("anthropic")), (&["gemini-", "models/gemini-"], at("gemini"))]
+/// The providers whose names mean the same model wherever it is served, with how those names begin.
+/// No loaded table adds to them, since they decide whose prices apply.
+static MAKERS: LazyLock<Vec<(Vec<Box<str>>, Site)>> = LazyLock::new(|| {
+    let at = |name: &[u8]| Site::new(Provider::named(&String::from_utf8_lossy(name)), "", "");
+    Json::new(RULES.as_bytes()).get("makers").members().map(|maker| (texts(maker.value), at(&maker.key))).collect()
 });
 
 /// The tables of a Service. The default is the built-in one alone.
@@ -50,7 +54,7 @@ impl<'a> Tables<'a> {
         let is_free = site.provider.is_some_and(|provider| provider.is_self_hosted);
         Description {
             price: price.or_else(|| is_free.then(|| (FREE.clone(), Source::SelfHosted))),
-            facts: facts.unwrap_or_else(|| Facts::read(model, Json::default())),
+            facts: facts.unwrap_or_else(|| Facts::read(self.cluster.rules(), model, Json::default())),
         }
     }
 
@@ -119,7 +123,7 @@ impl<'a> Tables<'a> {
 }
 
 fn maker_of(model: &str) -> Option<&'static Site> {
-    MAKERS.iter().find(|(starts, _)| starts.iter().any(|start| model.starts_with(start))).map(|(_, site)| site)
+    MAKERS.iter().find(|(starts, _)| starts.iter().any(|start| model.starts_with(&**start))).map(|(_, site)| site)
 }
 
 /// Visits the entries of a name: loaded ones before built-in ones, and among those the most specific key first.

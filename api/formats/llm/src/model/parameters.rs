@@ -2,6 +2,8 @@
 
 mod family;
 
+pub(super) use self::family::Families;
+use super::Rules;
 use crate::{
     catalog::{Dialect, Feature},
     json::Json,
@@ -63,9 +65,13 @@ fn lists(list: Json<'_>, name: &str) -> bool {
 }
 
 impl Parameters {
-    /// Reads a model's entry in a table, which is unset for a model that no table has.
+    /// Reads a model's entry in a table, which is unset for a model that no table has. The built-in rules apply.
     pub fn read(name: &str, entry: Json<'_>) -> Self {
-        let mut parameters = family::of(name).unwrap_or_else(|| {
+        Self::read_by(Rules::built_in(), name, entry)
+    }
+
+    pub(super) fn read_by(rules: &Rules, name: &str, entry: Json<'_>) -> Self {
+        let mut parameters = rules.families.parameters(name).unwrap_or_else(|| {
             let mut parameters = Self::default();
             // An entry that describes features names reasoning if there is any. One with prices alone says nothing.
             if entry.get("supports_function_calling").is_set() {
@@ -159,8 +165,9 @@ impl Parameters {
         self.set(Feature::Reasoning, takes);
     }
 
-    fn set_efforts(&mut self, efforts: &[&str]) {
-        let bits = EFFORTS.iter().enumerate().map(|(at, effort)| u8::from(!efforts.contains(effort)) << at);
+    fn set_efforts(&mut self, efforts: &[impl AsRef<str>]) {
+        let lacks = |effort: &str| efforts.iter().all(|own| own.as_ref() != effort);
+        let bits = EFFORTS.into_iter().enumerate().map(|(at, effort)| u8::from(lacks(effort)) << at);
         self.lacked_efforts = bits.sum();
     }
 

@@ -7,6 +7,7 @@ mod betas;
 use std::sync::LazyLock;
 
 pub use self::betas::{Beta, Betas};
+use super::parameters::Families;
 use crate::{catalog::RULES, json::Json};
 
 /// The rules of a table.
@@ -14,6 +15,7 @@ use crate::{catalog::RULES, json::Json};
 pub struct Rules {
     /// The betas that the clouds take.
     pub betas: Betas,
+    pub(super) families: Families,
 }
 
 impl Rules {
@@ -21,7 +23,9 @@ impl Rules {
     pub fn built_in() -> &'static Self {
         static BUILT_IN: LazyLock<Rules> = LazyLock::new(|| {
             let file = Json::new(RULES.as_bytes());
-            Rules { betas: Betas::read(file.get("betas")) }
+            let mut families = Families::default();
+            families.add(file.get("families"));
+            Rules { betas: Betas::read(file.get("betas")), families }
         });
         &BUILT_IN
     }
@@ -30,11 +34,12 @@ impl Rules {
     pub(super) fn over_built_in(loaded: Json<'_>) -> Self {
         let mut rules = Self::built_in().clone();
         rules.betas.add(loaded.get("betas"));
+        rules.families.add(loaded.get("families"));
         rules
     }
 }
 
 /// The strings of a list.
-fn texts(list: Json<'_>) -> Vec<Box<str>> {
+pub(super) fn texts(list: Json<'_>) -> Vec<Box<str>> {
     list.items().filter_map(|item| Some(item.text()?.into())).collect()
 }

@@ -1,8 +1,9 @@
 //! Tables of models, and how a model is found in them.
 
 use octelium_llm::{
-    catalog::Provider,
-    model::{Description, Invalid, Mode, Site, Source, Table, Tables, built_in},
+    catalog::{Feature, Provider},
+    json::Json,
+    model::{Description, Invalid, Mode, Parameters, Site, Source, Table, Tables, built_in},
     price::{Kind, Options},
 };
 use serde_json::{Value, json};
@@ -170,4 +171,43 @@ fn claudes_one_hour_cache_costs_twice_the_input_unless_a_rate_is_stated() {
         let rate = |input| price.rate(Kind::CacheWriteHour, input, Options::default()) / 1_000_000;
         assert_eq!([1, 300_000].map(rate), dollars, "{model}");
     }
+}
+
+#[test]
+fn a_model_that_no_table_has_takes_what_its_newest_relative_takes() {
+    for (url, unknown, newest) in [
+        ("api.anthropic.com", "claude-opus-9", "claude-opus-latest"),
+        (OPENAI, "gpt-9", "gpt-astra-latest"),
+        ("generativelanguage.googleapis.com", "gemini-9-pro", "gemini-pro-latest"),
+    ] {
+        let found = describe(Tables::default(), url, unknown).facts.parameters;
+        assert_eq!(found, Parameters::read(newest, Json::default()), "{unknown}");
+        assert!(found.reasons_by_default && found.can_skip_reasoning == Some(false), "{unknown}");
+    }
+}
+
+#[test]
+fn a_loaded_table_adds_families_and_overrules_their_rules() {
+    let file = r#"{"octelium_rules": {"later": 1, "families": [
+        {"name": "gpt", "rules": [
+            {"from": "5.5", "set": {"stops": true, "later": true, "sampling": "no"}},
+            {"from": "9", "words": ["mini"], "set": {"efforts": ["low"], "canSkipReasoning": true}},
+            {"from": "9", "laterCondition": 1, "set": {"system": false}},
+            {"from": 9, "set": {"system": false}},
+            {"models": "gpt-9", "set": {"system": false}}
+        ]},
+        {"name": "lyra", "models": ["lyra-*"], "versionAfter": ["lyra-"], "rules": [{"from": "2", "set": {"sampling": false}}]},
+        null
+    ]}, "gpt-5": {"litellm_provider": "openai", "input_cost_per_token": 1e-6}}"#;
+    let (table, count) = Table::load(file.as_bytes()).unwrap();
+    assert_eq!(count, 1);
+    let of = |model| describe(Tables { config: None, cluster: &table }, OPENAI, model).facts.parameters;
+
+    assert_eq!(["gpt-5.4", "gpt-5.5", "gpt-9"].map(|model| of(model).lacks(Feature::Stops)), [true, false, false]);
+    assert_eq!(["gpt-9", "gpt-9-mini"].map(|model| of(model).nearest_effort("max")), [Some("max"), Some("low")]);
+    assert!(!of("gpt-9").lacks(Feature::System) && !of("gpt-9").lacks(Feature::Sampling));
+    assert_eq!(["lyra-1.5", "lyra-2"].map(|model| of(model).lacks(Feature::Sampling)), [false, true]);
+
+    let large = format!(r#"{{"octelium_rules": {{"families": [{}0]}}}}"#, "0,".repeat(20_000));
+    assert_eq!(Table::load(large.as_bytes()).err(), Some(Invalid::EntryTooLarge("octelium_rules".to_owned())));
 }

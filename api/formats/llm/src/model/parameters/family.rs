@@ -1,27 +1,173 @@
 //! What a model's name says about it, so that one which no table has yet is treated like its newest relatives.
-//! The sources are LiteLLM's table and Pydantic AI's profiles.
+//!
+//! The rules are the `families` of the catalog's `rules.json`. `docs/src/details/catalog.md` describes them.
 
-use super::{EFFORTS, Parameters};
-use crate::catalog::Feature as F;
+use std::ops::Range;
+
+use super::Parameters;
+use crate::{
+    catalog::{self, Feature},
+    json::Json,
+    model::rules::texts,
+};
 
 /// Major and minor.
 type Version = (u8, u8);
 const NEWEST: Version = (u8::MAX, 0);
+const BEYOND: Version = (u8::MAX, u8::MAX);
 
-pub(super) fn of(name: &str) -> Option<Parameters> {
-    let name = name.rsplit('/').next()?;
-    // What follows the base of a fine-tuned model is its owner's choice.
-    let name = name.strip_prefix("ft:").and_then(|name| name.split(':').next()).unwrap_or(name);
-    let after = |family: &str| name.contains(family).then(|| name.split_once(family))?.map(|(_, rest)| rest);
-    if let Some(rest) = after("claude") {
-        Some(claude(rest, name.contains("anthropic.")))
-    } else if let Some(rest) = after("gpt-") {
-        gpt(rest).map(|model| Parameters { is_gpt: !rest.starts_with("oss"), ..model })
-    } else if let Some(rest) = after("gemini-") {
-        Some(gemini(rest))
-    } else {
-        matches!(name.as_bytes(), [b'o', b'1'..=b'9'] | [b'o', b'1'..=b'9', b'-', ..]).then(|| o_series(name))
+/// All families. A name belongs to the first that has a rule for it.
+#[derive(Debug, Clone, Default)]
+pub(in crate::model) struct Families(Vec<Family>);
+
+#[derive(Debug, Clone)]
+struct Family {
+    name: Box<str>,
+    /// Patterns of its models' names.
+    models: Vec<Box<str>>,
+    /// The version follows the first of these that a name has. A `*` at the end skips to the next digit.
+    version_after: Vec<Box<str>>,
+    /// Whether a name without a version stands for the newest, even without `latest`.
+    is_newest_by_default: bool,
+    /// Later rules overrule earlier ones.
+    rules: Vec<Rule>,
+}
+
+/// Each of its conditions must hold. An empty list is no condition.
+#[derive(Debug, Clone, Default)]
+struct Rule {
+    versions: Option<Range<Version>>,
+    models: Vec<Box<str>>,
+    except: Vec<Box<str>>,
+    words: Vec<Box<str>>,
+    settings: Vec<Setting>,
+}
+
+#[derive(Debug, Clone)]
+enum Setting {
+    Feature(Feature, bool),
+    Flag(fn(&mut Parameters, bool), bool),
+    Efforts(Vec<Box<str>>),
+}
+
+/// A model's name, as its family reads it.
+struct Name<'a> {
+    whole: &'a str,
+    /// What follows the family's own part.
+    rest: &'a str,
+    version: Option<Version>,
+}
+
+impl Families {
+    /// Adds families. The rules of one whose name is known come after those that it has.
+    pub fn add(&mut self, families: Json<'_>) {
+        for added in families.items().filter_map(Family::read) {
+            match self.0.iter_mut().find(|known| known.name == added.name) {
+                Some(known) => known.rules.extend(added.rules),
+                None => self.0.push(added),
+            }
+        }
     }
+
+    pub(super) fn parameters(&self, name: &str) -> Option<Parameters> {
+        let name = name.rsplit('/').next()?;
+        // What follows the base of a fine-tuned model is its owner's choice.
+        let name = name.strip_prefix("ft:").and_then(|name| name.split(':').next()).unwrap_or(name);
+        self.0.iter().filter(|family| matches_any(&family.models, name)).find_map(|family| family.parameters(name))
+    }
+}
+
+impl Family {
+    fn read(family: Json<'_>) -> Option<Self> {
+        let [name, models, version_after, is_newest, rules] =
+            family.pick(["name", "models", "versionAfter", "isNewestByDefault", "rules"]);
+        Some(Self {
+            name: name.text()?.into(),
+            models: texts(models),
+            version_after: texts(version_after),
+            is_newest_by_default: is_newest.raw() == b"true",
+            rules: rules.items().filter_map(Rule::read).collect(),
+        })
+    }
+
+    fn parameters(&self, name: &str) -> Option<Parameters> {
+        let name = self.parse(name);
+        let mut found = None;
+        for rule in self.rules.iter().filter(|rule| rule.applies(&name)) {
+            let parameters = found.get_or_insert_default();
+            rule.settings.iter().for_each(|setting| setting.apply(parameters));
+        }
+        found
+    }
+
+    fn parse<'a>(&self, whole: &'a str) -> Name<'a> {
+        let found = self.version_after.iter().find_map(|start| {
+            let (_, rest) = whole.split_once(start.trim_end_matches('*'))?;
+            let skips = start.ends_with('*');
+            Some((rest, version(rest.trim_start_matches(|sign: char| skips && !sign.is_ascii_digit()))))
+        });
+        let (rest, version) = found.unwrap_or((whole, None));
+        let is_newest = self.is_newest_by_default || has_word(rest, "latest");
+        Name { whole, rest, version: version.or(is_newest.then_some(NEWEST)) }
+    }
+}
+
+impl Rule {
+    /// `None` if a condition isn't understood, since the rule would hold for too many models without it.
+    fn read(written: Json<'_>) -> Option<Self> {
+        let list = |value: Json<'_>| Some(texts(value)).filter(|list| !list.is_empty());
+        let mut rule = Self::default();
+        for member in written.members() {
+            let value = member.value;
+            match &*member.key {
+                b"from" => rule.versions.get_or_insert((0, 0)..BEYOND).start = version(&value.text()?)?,
+                b"before" => rule.versions.get_or_insert((0, 0)..BEYOND).end = version(&value.text()?)?,
+                b"models" => rule.models = list(value)?,
+                b"except" => rule.except = list(value)?,
+                b"words" => rule.words = list(value)?,
+                b"set" => rule.settings = value.members().filter_map(|it| Setting::read(&it.key, it.value)).collect(),
+                b"source" => {}
+                _ => return None,
+            }
+        }
+        (!rule.settings.is_empty()).then_some(rule)
+    }
+
+    fn applies(&self, name: &Name<'_>) -> bool {
+        self.versions.as_ref().is_none_or(|versions| name.version.is_some_and(|own| versions.contains(&own)))
+            && (self.models.is_empty() || matches_any(&self.models, name.whole))
+            && !matches_any(&self.except, name.whole)
+            && (self.words.is_empty() || self.words.iter().any(|word| has_word(name.rest, word)))
+    }
+}
+
+impl Setting {
+    fn read(key: &[u8], value: Json<'_>) -> Option<Self> {
+        let key = str::from_utf8(key).ok()?;
+        let set: fn(&mut Parameters, bool) = match key {
+            "efforts" => return value.is_array().then(|| Self::Efforts(texts(value))),
+            "isClaude" => |model, is| model.is_claude = is,
+            "isGpt" => |model, is| model.is_gpt = is,
+            "needsResponses" => |model, is| model.needs_responses = is,
+            "needsResponsesForTools" => |model, is| model.needs_responses_for_tools = is,
+            "reasonsByDefault" => |model, is| model.reasons_by_default = is,
+            "canSkipReasoning" => |model, is| model.can_skip_reasoning = Some(is),
+            _ => return Some(Self::Feature(serde_json::from_value(key.into()).ok()?, boolean(value)?)),
+        };
+        Some(Self::Flag(set, boolean(value)?))
+    }
+
+    fn apply(&self, parameters: &mut Parameters) {
+        match self {
+            Self::Feature(feature, has) => parameters.set(*feature, *has),
+            Self::Flag(set, is) => set(parameters, *is),
+            Self::Efforts(efforts) => parameters.set_efforts(efforts),
+        }
+    }
+}
+
+fn boolean(value: Json<'_>) -> Option<bool> {
+    serde_json::from_slice(value.raw()).ok()
 }
 
 /// The version with which a text begins, as in `4-5` or `4.5`. A date is no minor version, and Azure's `35` is 3.5.
@@ -36,113 +182,6 @@ fn has_word(name: &str, word: &str) -> bool {
     name.split(['-', ':', '@']).any(|own| own == word)
 }
 
-fn with(features: &[(F, bool)], efforts: &[&str]) -> Parameters {
-    let mut parameters = Parameters::default();
-    features.iter().for_each(|(feature, has)| parameters.set(*feature, *has));
-    parameters.set_efforts(efforts);
-    parameters
-}
-
-fn claude(name: &str, is_on_bedrock: bool) -> Parameters {
-    let version = version(name.trim_start_matches(|sign: char| !sign.is_ascii_digit()));
-    // An operator's own name may stand for any version.
-    let Some(version) = version.or(has_word(name, "latest").then_some(NEWEST)) else {
-        return Parameters { is_claude: true, ..Parameters::default() };
-    };
-    let is_largest = name.contains("fable") || name.contains("mythos");
-    let always_thinks = is_largest || version >= (5, 5) && !name.contains("haiku");
-    let has_schema = version >= (4, 5) && !(is_on_bedrock && version >= (4, 7));
-    let features = [
-        (F::Sampling, version < (4, 7)),
-        (F::SamplingWithReasoning, false),
-        (F::Reasoning, version >= (3, 7)),
-        (F::AdaptiveThinking, version >= (4, 6)),
-        (F::ThinkingBudget, version < (4, 7)),
-        (F::EditedHistory, version < (5, 1)),
-        (F::ForcedCall, !always_thinks || version < (5, 1)),
-        (F::ForcedCallWithReasoning, false),
-        (F::StrictTools, has_schema),
-        (F::Schema, has_schema),
-        (F::Prefill, version < (4, 6)),
-        (F::CachePoints, version >= (3, 7) || version == (3, 5) && name.contains("haiku")),
-        (F::HourCachePoints, version >= (4, 5)),
-    ];
-    let efforts = match version {
-        (4, 6) => &["low", "medium", "high", "max"],
-        _ if version < (4, 6) => &EFFORTS[1..4],
-        _ => &EFFORTS[1..],
-    };
-    Parameters {
-        is_claude: true,
-        reasons_by_default: version >= (5, 0),
-        can_skip_reasoning: Some(!always_thinks),
-        ..with(&features, efforts)
-    }
-}
-
-fn gpt(name: &str) -> Option<Parameters> {
-    if name.starts_with("oss") {
-        return Some(always_reasoning(&[]));
-    }
-    let version = version(name.strip_prefix("daybreak-blue-").unwrap_or(name));
-    let version = version.or(has_word(name, "latest").then_some(NEWEST))?;
-    let [is_pro, is_codex, is_chat] = ["pro", "codex", "chat"].map(|word| has_word(name, word));
-    if version < (5, 0) || version == (5, 0) && is_chat || name.contains("-search") {
-        return Some(with(&[(F::Reasoning, false)], &[]));
-    }
-    let efforts = match version {
-        _ if is_chat => &["medium"],
-        (5, 0) if is_pro => &["high"],
-        _ if is_pro => &EFFORTS[2..5],
-        (5, 0) if !is_codex => &EFFORTS[..4],
-        (5, 0 | 1) => &EFFORTS[1..4],
-        (5, _) => &EFFORTS[1..5],
-        _ => &EFFORTS[1..],
-    };
-    let can_skip = matches!(version, (5, 1..)) && !(is_pro || is_codex || is_chat);
-    Some(Parameters {
-        needs_responses: is_pro || is_codex,
-        needs_responses_for_tools: version >= (5, 4),
-        reasons_by_default: !can_skip || version >= (5, 5),
-        can_skip_reasoning: Some(can_skip),
-        ..with(&[(F::SamplingWithReasoning, false), (F::Penalties, false), (F::Stops, false)], efforts)
-    })
-}
-
-fn always_reasoning(features: &[(F, bool)]) -> Parameters {
-    Parameters { reasons_by_default: true, can_skip_reasoning: Some(false), ..with(features, &EFFORTS[1..4]) }
-}
-
-fn o_series(name: &str) -> Parameters {
-    let is_early = name.starts_with("o1-mini") || name.starts_with("o1-preview");
-    let features = [
-        (F::Sampling, false),
-        (F::Stops, name.starts_with("o1") || name.starts_with("o3-mini")),
-        (F::SerialCalls, false),
-        (F::System, !is_early),
-        (F::Reasoning, !is_early),
-    ];
-    let needs_responses = has_word(name, "pro") || name.contains("-deep-research");
-    Parameters { is_gpt: true, needs_responses, ..always_reasoning(&features) }
-}
-
-fn gemini(name: &str) -> Parameters {
-    let version = version(name).unwrap_or(NEWEST);
-    let (is_pro, has_levels) = (has_word(name, "pro"), version >= (3, 0));
-    let features = [
-        (F::Reasoning, has_levels || version == (2, 5) && !name.contains("image")),
-        (F::AdaptiveThinking, has_levels),
-        (F::JsonWithTools, has_levels),
-        (F::Penalties, version < (3, 5)),
-    ];
-    let efforts = match version {
-        (3, 0) if is_pro => &["low", "high"],
-        _ if is_pro || version >= (3, 7) => &EFFORTS[1..4],
-        _ => &EFFORTS[..4],
-    };
-    Parameters {
-        reasons_by_default: !name.contains("lite"),
-        can_skip_reasoning: Some(!is_pro && !has_levels),
-        ..with(&features, efforts)
-    }
+fn matches_any(patterns: &[Box<str>], name: &str) -> bool {
+    patterns.iter().any(|pattern| catalog::matches(pattern, name))
 }

@@ -131,7 +131,7 @@ impl Table {
                 let factor = factor.number().filter(|factor| *factor > 1.0)?;
                 Some(Arc::new(price.as_ref()?.scaled((factor * 1e3).round() as u64)))
             });
-            let facts = Facts::read(entry.name_at(entry.provider), json);
+            let facts = Facts::read(self.rules(), entry.name_at(entry.provider), json);
             Box::new(Parsed { facts, source: entry.source, price, uplifted })
         })
     }
