@@ -9,7 +9,6 @@ use octelium_api::core::service::spec::config::llm::{self, model_route::Api};
 use octelium_http::{Body, Headers};
 use octelium_llm::{
     Endpoint, Protocol, Reasoning, Recognized, Rewrite, azure,
-    catalog::Feature,
     json::Json,
     model::{Site, Tables},
 };
@@ -34,8 +33,6 @@ pub(super) const OF_FORMAT: [&str; 3] = ["anthropic-version", "anthropic-beta", 
 
 /// The most that is asked for where the provider requires a limit and nobody has set one. Agents write whole files in one call.
 const REQUIRED_OUTPUT_MAX: u64 = 32_000;
-/// What LiteLLM assumes of Claude 4 and later, if no table has the model.
-const CLAUDE_OUTPUT_MAX: u64 = 64_000;
 
 /// Shorter messages are copied back into their request, so that it is sent in one piece.
 const UNCOPIED_BYTES_MIN: usize = 16 << 10;
@@ -128,23 +125,16 @@ pub(super) fn refuses_effort(plan: &Plan, candidate: &Candidate, body: &[u8]) ->
         && !candidate.target.overrides.omits("reasoning_effort")
 }
 
-/// The maximum of output for a provider that requires one, if the model's own is known.
+/// The maximum of output for a provider that requires one, if the model's own or its family's is known.
 fn required_maximum(Candidate { provider, model, .. }: &Candidate) -> Option<u64> {
+    let assumed = Some(provider.facts.parameters.output_assumed).filter(|tokens| *tokens > 0);
     if !provider.follows_litellm {
-        return provider.facts.output_max.map(|max| REQUIRED_OUTPUT_MAX.min(max.into()));
+        return provider.facts.output_max.or(assumed).map(|max| REQUIRED_OUTPUT_MAX.min(max.into()));
     }
     // Other makers serve Messages too, and tables have their models under their own names.
     let elsewhere = || Tables::default().describe_base(&Site::default(), model).facts.output_max;
     let listed = provider.facts.output_max.or_else(|| (provider.protocol == Protocol::Anthropic).then(elsewhere)?);
-    listed.map(u64::from).or_else(|| {
-        let known = provider.facts.parameters;
-        let is_claude_4 = known.is_claude
-            && known.can_skip_reasoning.is_some()
-            && !known.lacks(Feature::Reasoning)
-            && !model.contains("claude-3");
-        let is_early_opus = model.contains("opus") && known.lacks(Feature::Schema);
-        is_claude_4.then_some(if is_early_opus { REQUIRED_OUTPUT_MAX } else { CLAUDE_OUTPUT_MAX })
-    })
+    listed.or(assumed).map(u64::from)
 }
 
 /// The model's maximum of output, if a request that is fitted asks for more.

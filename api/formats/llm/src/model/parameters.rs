@@ -50,6 +50,8 @@ pub struct Parameters {
     pub reasons_by_default: bool,
     /// Whether it can be told not to reason, if that is known.
     pub can_skip_reasoning: Option<bool>,
+    /// The tokens of output that all such members of its family can write, or 0. It bounds nothing, as a newer one may write more.
+    pub output_assumed: u32,
     /// A bit for each of [`EFFORTS`].
     lacked_efforts: u8,
     /// A bit for each [`Feature`].

@@ -184,6 +184,9 @@ fn a_model_that_no_table_has_takes_what_its_newest_relative_takes() {
         assert_eq!(found, Parameters::read(newest, Json::default()), "{unknown}");
         assert!(found.reasons_by_default && found.can_skip_reasoning == Some(false), "{unknown}");
     }
+    // A guess must neither shorten an answer nor pass for the bound of a ceiling.
+    let facts = describe(Tables::default(), "api.anthropic.com", "claude-opus-9").facts;
+    assert_eq!((facts.parameters.output_assumed, facts.output_max, facts.input_max), (64_000, None, None));
 }
 
 #[test]

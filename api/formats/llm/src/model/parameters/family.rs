@@ -48,6 +48,7 @@ enum Setting {
     Feature(Feature, bool),
     Flag(fn(&mut Parameters, bool), bool),
     Efforts(Vec<Box<str>>),
+    OutputAssumed(u32),
 }
 
 /// A model's name, as its family reads it.
@@ -146,6 +147,7 @@ impl Setting {
         let key = str::from_utf8(key).ok()?;
         let set: fn(&mut Parameters, bool) = match key {
             "efforts" => return value.is_array().then(|| Self::Efforts(texts(value))),
+            "outputTokens" => return Some(Self::OutputAssumed(value.count()?.try_into().ok()?)),
             "isClaude" => |model, is| model.is_claude = is,
             "isGpt" => |model, is| model.is_gpt = is,
             "needsResponses" => |model, is| model.needs_responses = is,
@@ -162,6 +164,7 @@ impl Setting {
             Self::Feature(feature, has) => parameters.set(*feature, *has),
             Self::Flag(set, is) => set(parameters, *is),
             Self::Efforts(efforts) => parameters.set_efforts(efforts),
+            Self::OutputAssumed(tokens) => parameters.output_assumed = *tokens,
         }
     }
 }
