@@ -18,6 +18,8 @@ pub struct Dialect {
     pub takes_tokens: bool,
     /// It refuses a message with a member that it doesn't know.
     pub refuses_unknown_members: bool,
+    /// Those of the [`Self::HINTS`] that it refuses.
+    pub refuses_hints: Vec<String>,
     /// It lacks `/v1/responses`.
     pub is_chat_only: bool,
     /// It does have that API for some models, or at another path, so its host alone doesn't rule it out.
@@ -36,6 +38,8 @@ pub struct Dialect {
     pub temperature_max: Option<String>,
     /// How it is told to reason.
     pub effort: EffortForm,
+    /// Patterns of the older models that its own API only switches on and off. Ollama before 0.17.7 refuses a level for them.
+    pub without_levels: Vec<String>,
     /// How it takes earlier reasoning back.
     pub reasoning: ReasoningForm,
     caller_id: CallerId,
@@ -137,6 +141,10 @@ enum CallerId {
 }
 
 impl Dialect {
+    /// The members of OpenAI's Chat that a call can do without.
+    pub const HINTS: [&str; 7] =
+        ["store", "metadata", "user", "safety_identifier", "prompt_cache_key", "prompt_cache_retention", "verbosity"];
+
     /// That of a provider. An unknown one is taken to speak as OpenAI does.
     pub fn of(provider: Option<&Provider>) -> &Self {
         static OPENAI: LazyLock<Dialect> = LazyLock::new(Dialect::default);

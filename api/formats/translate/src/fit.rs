@@ -19,7 +19,7 @@ use crate::{
     out::{Text, put},
     request::{Choice, Format, Part, Request, Role, SAMPLING, Turn},
     signature::Signer,
-    way::chat_refuses_tools_with_reasoning,
+    way::{chat_refuses_max_effort, chat_refuses_tools_with_reasoning},
 };
 
 /// Of Anthropic and Bedrock.
@@ -64,6 +64,9 @@ pub fn fit<'a>(
     let signer = Signer::of(target);
     let model = parameters(endpoint, target.provider.facts.parameters, target.provider.known);
     let mut fitter = Fitter { request, model, is_openai, signer, losses };
+    if fitter.request.thinking.effort == Some("max") {
+        fitter.limit_effort(endpoint, target.provider.known);
+    }
     let is_gpt = is_openai && target.model.contains("gpt-") && !target.model.contains("gpt-oss");
     let is_at = |name| target.provider.known.is_some_and(|known| known.name == name);
     let has_openais_rules = endpoint == Endpoint::Responses || is_openai && is_at("openai") || is_gpt && is_at("azure");
@@ -106,6 +109,12 @@ impl<'a> Fitter<'_, 'a> {
     /// Bedrock has them for all its models.
     fn has_anthropics_limits(&self) -> bool {
         self.model.is_claude || matches!(self.signer, Signer::Claude | Signer::Bedrock)
+    }
+
+    fn limit_effort(&mut self, endpoint: Endpoint, known: Option<&catalog::Provider>) {
+        if endpoint == Endpoint::ChatCompletions && chat_refuses_max_effort(self.model, known) {
+            self.model.remove_max_effort();
+        }
     }
 
     fn maximum(&mut self, target: &Target<'_>) {

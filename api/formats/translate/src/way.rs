@@ -1,6 +1,11 @@
 //! Whether a request is translated, and into which of OpenAI's two APIs.
 
-use octelium_llm::{Endpoint, Protocol, Reasoning, Recognized, catalog::Dialect, json::Json, model::Mode};
+use octelium_llm::{
+    Endpoint, Protocol, Reasoning, Recognized,
+    catalog::{self, Dialect},
+    json::Json,
+    model::{Mode, Parameters},
+};
 
 use crate::{
     Provider, Refused, embeddings,
@@ -69,7 +74,7 @@ pub fn needs_translation(route: &Recognized, provider: Provider, model: &str, bo
             let [tools, functions, effort] = Json::new(body).pick(["tools", "functions", "reasoning_effort"]);
             let reasons =
                 if effort.is_set() { word(effort) != "none" } else { provider.facts.parameters.reasons_by_default };
-            reasons && (is_filled(tools) || is_filled(functions))
+            reasons && (is_filled(tools) || is_filled(functions) || needs_responses_for(&word(effort), provider))
         }
         Endpoint::ChatCompletions => lacks_chat(provider),
         Endpoint::Responses => lacks_agent_items(provider, model) && has_agent_items(body),
@@ -109,7 +114,22 @@ pub fn takes_responses(caller: Endpoint, request: &Request<'_>, provider: Provid
     let is_asked = request.thinking.is_on.unwrap_or(request.thinking.effort.is_some() || model.reasons_by_default);
     // An unknown host may have only Chat, so it gets all that Chat takes.
     let is_better = provider.known.is_some() || is_asked || model.can_skip_reasoning == Some(false);
-    lacks_chat(provider) || limits_tools(provider) && !request.tools.is_empty() && is_better
+    lacks_chat(provider)
+        || limits_tools(provider) && !request.tools.is_empty() && is_better
+        || request.thinking.effort.is_some_and(|effort| needs_responses_for(effort, provider))
+}
+
+/// Whether the model takes an effort only in Responses. An unknown host may have only Chat.
+fn needs_responses_for(effort: &str, provider: Provider) -> bool {
+    effort == "max"
+        && limits_tools(provider)
+        && provider.known.is_some()
+        && provider.facts.parameters.nearest_effort(effort) == Some(effort)
+}
+
+/// Whether Chat refuses the effort `max`, as OpenAI's does for every model.
+pub fn chat_refuses_max_effort(model: Parameters, known: Option<&catalog::Provider>) -> bool {
+    model.is_gpt && known.is_none_or(|known| known.dialect.is_guessed || OPENAI_HOSTS.contains(&&*known.name))
 }
 
 /// Whether LiteLLM would send Messages to Responses. For other models than OpenAI's, the target's `api` says so.

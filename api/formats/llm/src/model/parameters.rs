@@ -167,6 +167,11 @@ impl Parameters {
         self.set(Feature::Reasoning, takes);
     }
 
+    /// Takes the effort `max` away.
+    pub fn remove_max_effort(&mut self) {
+        self.lacked_efforts |= 1 << (EFFORTS.len() - 1);
+    }
+
     fn set_efforts(&mut self, efforts: &[impl AsRef<str>]) {
         let lacks = |effort: &str| efforts.iter().all(|own| own.as_ref() != effort);
         let bits = EFFORTS.into_iter().enumerate().map(|(at, effort)| u8::from(lacks(effort)) << at);

@@ -127,6 +127,9 @@ pub fn fit_parameters(endpoint: Endpoint, body: &[u8], target: &Rewrite<'_>) -> 
             editor.sampling(SAMPLING, sampling);
         }
         _ => {
+            if effort.is_set() || reasoning.is_set() {
+                editor.fitter.limit_effort(endpoint, target.known);
+            }
             match target.known.filter(|_| target.follows_litellm && effort.is_set()).map(|known| &*known.name) {
                 // It fits the effort itself.
                 Some("openrouter") if model.lacks(Feature::Reasoning) => {}
@@ -156,6 +159,9 @@ pub fn fit_parameters(endpoint: Endpoint, body: &[u8], target: &Rewrite<'_>) -> 
             }
             if options.is_set() && dialect.lacks_stream_options {
                 editor.change("stream_options", Remove, "stream_options");
+            }
+            if endpoint == E::ChatCompletions && !dialect.refuses_hints.is_empty() {
+                editor.remove_refused_hints(body);
             }
             let [_, _, _, seed, ..] = sampling;
             if let Some(seed) = seed.count().filter(|_| dialect.has_mistral_rules) {
@@ -206,6 +212,14 @@ impl<'a> Editor<'_, 'a> {
             .filter(|(at, fitted)| asked[*at].is_set() && *fitted != asked[*at])
         {
             self.changes.push((names[at], fitted.number().map_or(Remove, |number| Set(number.to_string()))));
+        }
+    }
+
+    fn remove_refused_hints(&mut self, body: Json<'_>) {
+        for (name, value) in Dialect::HINTS.into_iter().zip(body.pick(Dialect::HINTS)) {
+            if !value.raw().is_empty() && self.dialect.refuses_hints.iter().any(|refused| refused == name) {
+                self.change(name, Remove, name);
+            }
         }
     }
 

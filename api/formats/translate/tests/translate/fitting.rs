@@ -1,6 +1,6 @@
 //! A translated request keeps the rules of its model and provider.
 
-use octelium_translate::{Target, Unsupported};
+use octelium_translate::{Target, Unsupported, needs_translation};
 use serde_json::{Value, json};
 
 use crate::support::*;
@@ -189,4 +189,27 @@ fn a_late_system_message_keeps_its_place_where_it_can() {
         { "role": "user", "content": [{ "type": "tool_result", "tool_use_id": "t" }] },
     ]);
     check(MESSAGES, &json!({ "system": "a", "messages": messages, "tools": [{ "name": "f" }] }), cases);
+}
+
+#[test]
+fn openais_highest_effort_goes_through_responses_since_chat_refuses_it() {
+    let asked = json!({ "reasoning_effort": "max" });
+    for (model, has_max) in [("openai/gpt-5.5", false), ("openai/gpt-5.6", true), ("openai/gpt-9", true)] {
+        let mut target = known(model);
+        target.provider.is_chat_only = false;
+        let is_translated =
+            needs_translation(&route(CHAT), target.provider, target.model, asked.to_string().as_bytes());
+        assert_eq!(is_translated, has_max, "{model}");
+        if has_max {
+            assert_eq!(sent(CHAT, asked.clone(), &target).0["reasoning"]["effort"], "max");
+        }
+
+        let of_claude_code = json!({ "thinking": { "type": "adaptive" }, "output_config": { "effort": "max" } });
+        let body = sent(MESSAGES, of_claude_code.clone(), &target).0;
+        let (place, effort) = if has_max { ("/reasoning/effort", "max") } else { ("/reasoning_effort", "xhigh") };
+        assert_eq!(body.pointer(place).unwrap_or_default(), effort, "{model}: {body}");
+
+        target.provider.is_chat_only = true;
+        assert_eq!(sent(MESSAGES, of_claude_code, &target).0["reasoning_effort"], "xhigh", "{model}");
+    }
 }

@@ -153,6 +153,11 @@ fn only_what_the_model_refuses_changes_within_a_protocol() {
         chat/completions openai/gpt-5.1 {"reasoning_effort":"none","temperature":0} null
         chat/completions openai/gpt-4o {"max_tokens":99,"temperature":0,"reasoning_effort":"low"} {"max_tokens":99,"temperature":0}
         chat/completions mistral/mistral-large-latest {"max_completion_tokens":99,"seed":1,"stream_options":{}} {"max_tokens":99,"random_seed":1}
+        chat/completions mistral/mistral-large-latest {"store":false,"user":"u","prompt_cache_key":"k"} {"prompt_cache_key":"k"}
+        chat/completions cerebras/m {"store":null,"user":"u","metadata":{}} {"user":"u"}
+        chat/completions groq/m {"store":false,"prompt_cache_key":"k"} {"store":false}
+        chat/completions openai/gpt-5.6 {"reasoning_effort":"max"} {"reasoning_effort":"xhigh"}
+        responses openai/gpt-5.6 {"reasoning":{"effort":"max"},"temperature":0} {"reasoning":{"effort":"max"}}
         responses openai/gpt-5-mini {"top_p":0.5,"reasoning":{"effort":"max","summary":"auto"}} {"reasoning":{"effort":"high","summary":"auto"}}
         messages anthropic/claude-haiku-4-5 {"max_tokens":9000,"thinking":{"type":"adaptive"}} {"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":1024}}
         messages anthropic/claude-sonnet-5 {"top_k":1,"thinking":{"type":"enabled","budget_tokens":2048}} {"thinking":{"type":"adaptive"},"output_config":{"effort":"medium"}}

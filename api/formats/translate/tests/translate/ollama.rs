@@ -5,7 +5,10 @@ mod properties;
 
 use std::{fs, time::Duration};
 
-use octelium_translate::ollama::{Request, Route};
+use octelium_translate::{
+    Unsupported,
+    ollama::{Request, Route, upstream},
+};
 use proptest::{
     collection::vec,
     prelude::*,
@@ -122,5 +125,23 @@ proptest! {
             bytes[at.index(length)] = bytes[from.index(length)];
         }
         properties::all(&bytes);
+    }
+}
+
+#[test]
+fn an_effort_becomes_a_level_unless_the_model_is_older_than_levels() {
+    for (model, effort, think) in [
+        ("deepseek-v4-flash:cloud", "max", json!("max")),
+        ("qwen3.8:27b", "low", json!("low")),
+        ("qwen3.8:27b", "xhigh", json!("max")),
+        ("hf.co/unsloth/gpt-oss-20b-GGUF", "high", json!("high")),
+        ("qwen3.8:27b", "none", json!(false)),
+        ("qwen3.8:27b", "other", json!(true)),
+        ("qwen3:8b", "high", json!(true)),
+        ("hf.co/unsloth/DeepSeek-R1-GGUF", "high", json!(true)),
+    ] {
+        let body = json!({ "model": model, "messages": [], "reasoning_effort": effort }).to_string();
+        let converted = upstream::convert(Route::Chat, body.as_bytes(), b"{}", Unsupported::Auto).unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&converted.body).unwrap()["think"], think, "{body}");
     }
 }

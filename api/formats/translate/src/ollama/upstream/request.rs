@@ -1,13 +1,16 @@
 //! Writes Ollama's request for a standard one. Only the members named here are copied, so none replaces the prompt or the maximum.
 
-use octelium_llm::json::{self, Json};
+use octelium_llm::{
+    catalog::{self, Dialect},
+    json::{self, Json},
+};
 
 use super::{Reader, prompt};
 use crate::{
     Refused, Unsupported,
     losses::Losses,
     ollama::Route,
-    out::{Text, end, is_filled, list_member, member, object_in, put, text, text_member},
+    out::{Text, end, is_filled, list_member, member, object_in, put, text, text_member, word},
 };
 
 /// The options that a caller may set.
@@ -121,10 +124,17 @@ fn settings(out: &mut Vec<u8>, body: Json<'_>, defaults: Json<'_>, reader: &Read
         b"" => member(out, "think", think),
         _ if defaults.get("think").is_set() => copy(out, defaults, ["think"]),
         b"none" | b"minimal" | b"disable" => put!(out, r#""think":false,"#),
-        // Other models refuse a level.
-        _ if text(model).starts_with(b"gpt-oss") => member(out, "think", effort),
+        b"low" | b"medium" | b"high" | b"max" if takes_levels(model) => member(out, "think", effort),
+        // Ollama's own Chat does the same.
+        b"xhigh" if takes_levels(model) => put!(out, r#""think":"max","#),
         _ => put!(out, r#""think":true,"#),
     }
+}
+
+fn takes_levels(model: Json<'_>) -> bool {
+    let name = word(model).to_ascii_lowercase();
+    let older = &Dialect::of(catalog::Provider::named("ollama")).without_levels;
+    !older.iter().any(|pattern| catalog::matches(pattern, &name))
 }
 
 fn options(out: &mut Vec<u8>, body: Json<'_>, defaults: Json<'_>) {
