@@ -52,7 +52,7 @@ fn a_realtime_model_turns_voice_on_and_keeps_its_price_for_audio() {
     let config = "model_list: [{model_name: voice, model_info: {mode: realtime},
       litellm_params: {model: openai/own, input_cost_per_audio_token: 0.00004}}]";
     let printed = import(config, &[]).unwrap();
-    assert!(printed.contains("passThrough: [REALTIME]") && printed.contains(r#"audioInput: "40""#), "{printed}");
+    assert!(printed.contains("IMAGES, REALTIME, RERANK]") && printed.contains(r#"audioInput: "40""#), "{printed}");
     assert!(printed.contains("lacks `input` or `output`"), "{printed}");
 }
 

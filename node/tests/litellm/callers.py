@@ -22,6 +22,7 @@ RIGHTS = {
     "app-0": (["main"], ["spare"]),
     f"app-{FURTHER_KEYS - 1}": (["main"], []),
     "two-calls": (["dear"], []),
+    "windows": (["main"], []),
 } | dict.fromkeys(["blocked", "expired", "closed-team", "unknown", "digest", "poor-team-too", *SPENT], ([], ["dear"]))
 
 

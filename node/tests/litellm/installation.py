@@ -34,7 +34,7 @@ CONFIG = {
 }
 DOLLAR = {"max_budget": 1, "budget_duration": "30d"}
 TEAMS = {"search": {"models": ["main", "vectors"], "max_budget": 500, "budget_duration": "1d"}, "poor": DOLLAR, "closed": {"blocked": True}}
-USERS = {"ann": {"models": ["claude"]}, "bob": DOLLAR, "eve": {}}
+USERS = {"ann": {"models": ["claude"]}, "bob": DOLLAR | {"rollover_max_budget": 2}, "eve": {}}
 KEYS = {
     "all": {},
     "narrow": {"models": ["mini"], "duration": "30d"},
@@ -53,9 +53,11 @@ KEYS = {
     "poor-team-too": {"team_id": "poor"},
     "poor-person": {"user_id": "bob"},
     "two-calls": {"max_budget": 2},
+    "windows": {"budget_limits": [{"max_budget": 50, "budget_duration": "1d"}]},
+    "app": {},
 }
 # These keys use up a budget before the callers begin.
-SPENT = ["budget", "tier", "poor-team", "poor-person"]
+SPENT = ["budget", "tier", "poor-team", "poor-person", "app"]
 ADMINISTRATOR = httpx.Client(base_url=URL, headers={"authorization": f"Bearer {MASTER_KEY}"}, timeout=600, trust_env=False)
 
 
@@ -82,7 +84,10 @@ def create(file: File) -> dict[str, str]:
     post("/team/member_add", team_id="search", member={"user_id": "eve", "role": "user"})
 
     keys = KEYS | {f"app-{number}": {"models": ["main"]} for number in range(FURTHER_KEYS)}
-    return {alias: post("/key/generate", key_alias=alias, **settings)["key"] for alias, settings in keys.items()}
+    created = {alias: post("/key/generate", key_alias=alias, **settings) for alias, settings in keys.items()}
+    ADMINISTRATOR.put("/management/v1/apps/definition", json={"resource_type": "virtual_key"}).raise_for_status()
+    post("/management/v1/apps", resource_id=created["app"]["key_id"], budget={"max_budget": 1})
+    return {alias: key["key"] for alias, key in created.items()}
 
 
 def has_spent(aliases: list[str]) -> bool:

@@ -22,8 +22,9 @@ from sides import LITELLM_PORT
 
 # The name that callers know. Only its port tells the two sides apart.
 HOST = "llm.example.test"
-# These calls differ, and count so. A key with `allowed_routes` arrives disabled, and LiteLLM answers an `api_base` with 401.
-REFUSED_OTHERWISE = {"key routes": 401, "own address": 400}
+# These calls differ, and count so. Keys with `allowed_routes` or an app's budget arrive disabled.
+# LiteLLM answers an `api_base` with 401.
+REFUSED_OTHERWISE = {"key routes": 401, "key app": 401, "own address": 400}
 
 
 def run_callers(mock: calls.Mock, port: int, keys: dict[str, str]) -> Json:

@@ -134,7 +134,8 @@ fn convert(
         }
     }
     let mut routes: BTreeSet<_> = deployments.iter().filter_map(|deployment| deployment.pass_through).collect();
-    routes.extend(MEDIA.into_iter().chain(STORED).filter(|_| is_applied));
+    // A cluster that is too old for the dialect lacks some of these too.
+    routes.extend(MEDIA.into_iter().chain(STORED).filter(|_| has_dialect));
     let llm = json!({
         "dialect": has_dialect.then_some("LITELLM"),
         "cors": cors,

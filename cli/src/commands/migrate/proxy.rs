@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::client::{Client, status};
 use crate::{
-    commands::import::installation::{Installation, ROWS_MAX},
+    commands::import::installation::{APPS, Installation, ROWS_MAX},
     progress::Stages,
 };
 
@@ -17,6 +17,8 @@ const PAGES_AT_ONCE: usize = 4;
 const READS_MAX: usize = 3;
 const KEYS: &str = "/key/list?return_full_object=true&size=100&sort_by=token&sort_order=asc";
 const USERS: &str = "/user/list?page_size=100&sort_by=user_id&sort_order=asc";
+/// The largest page of apps that LiteLLM gives.
+const APPS_IN_PAGE: usize = 100;
 /// Older versions lack some of these.
 const OPTIONAL: [&str; 9] = [
     "/credentials",
@@ -53,17 +55,39 @@ pub(super) async fn read(client: Client, stages: &mut Stages) -> Result<Installa
     reader.add_organizations_of_keys().await?;
     reader.add_permissions_of_teams().await?;
     reader.models().await?;
+    let apps = reader.apps().await;
+    reader.add_response(APPS, apps)?;
 
     for target in OPTIONAL {
         let route = target.split('?').next().unwrap_or(target);
         let response = reader.client.get(target).await;
-        reader.installation.forbidden.extend((status(&response) == Some(403)).then_some(route));
-        reader.installation.responses.insert(route, optional(response)?);
+        reader.add_response(route, response)?;
     }
     Ok(reader.installation)
 }
 
 impl Reader<'_> {
+    fn add_response(&mut self, route: &'static str, response: Result<Value>) -> Result<()> {
+        self.installation.forbidden.extend((status(&response) == Some(403)).then_some(route));
+        self.installation.responses.insert(route, optional(response)?);
+        Ok(())
+    }
+
+    /// This list states no total, so it ends with the first page that isn't full.
+    async fn apps(&mut self) -> Result<Value> {
+        let mut apps = Vec::new();
+        while apps.len() <= ROWS_MAX {
+            let target = format!("{APPS}?limit={APPS_IN_PAGE}&offset={}", apps.len());
+            let Value::Array(page) = self.client.get(&target).await? else { bail!("GET {APPS}: expected a list") };
+            let is_last = page.len() < APPS_IN_PAGE;
+            apps.extend(page);
+            if is_last {
+                return Ok(apps.into());
+            }
+        }
+        bail!("GET {APPS}: the list has more than {ROWS_MAX} rows")
+    }
+
     async fn table(&mut self, table: &str, route: &str) -> Result<()> {
         let Value::Array(rows) = self.client.get(route).await? else { bail!("GET {route}: expected a list") };
         rows.into_iter().try_for_each(|row| self.installation.insert(table, row))

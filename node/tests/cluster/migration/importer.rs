@@ -26,7 +26,8 @@ fn token(alias: &str) -> String {
 fn key(alias: &str, more: Value) -> Value {
     let sha256 = digest(&SHA256, token(alias).as_bytes());
     let sha256 = Vec::from_iter(sha256.as_ref().iter().map(|byte| format!("{byte:02x}"))).concat();
-    with(json!({ "token": sha256, "key_alias": alias, "aliases": {}, "blocked": null, "team_blocked": false }), more)
+    let row = json!({ "token": sha256, "key_id": alias, "key_alias": alias, "aliases": {}, "blocked": null, "team_blocked": false });
+    with(row, more)
 }
 
 /// The response of each route.
@@ -66,14 +67,22 @@ fn installation(provider: &str) -> Value {
         key("of-big-too", json!({ "organization_id": "big" })),
         key("of-apollo", json!({ "project_id": "apollo" })),
         key("of-acme", json!({ "team_id": "of-acme" })),
+        key("fenced", json!({ "allowed_ips": ["192.0.2.0/24"] })),
+        key("app", json!({})),
+        key("of-wendy", json!({ "user_id": "wendy" })),
+        key("wendy-in-red", json!({ "user_id": "wendy", "team_id": "red" })),
     ];
     let red = json!({
         "team_id": "red", "models": ["fast", "own"], "metadata": { "team_member_budget_id": "five" },
         "team_memberships": [{ "user_id": "bob", "spend": 5 }],
     });
+    let window = json!({ "max_budget": 0, "budget_duration": "1d", "window_start": "2020-01-01T00:00:00Z" });
+    let wendy = json!({ "user_id": "wendy", "budget_limits": [window], "rollover_max_budget": 9 });
+    let app =
+        |id: &str, budget: Value| json!({ "resource_type": "virtual_key", "resource_id": id, "budget_id": budget });
     json!({
         "/key/list": keys,
-        "/user/list": { "users": [with(json!({ "user_id": "ann" }), spent.clone()), { "user_id": "eve", "policies": ["pii"] }] },
+        "/user/list": { "users": [with(json!({ "user_id": "ann" }), spent.clone()), { "user_id": "eve", "policies": ["pii"] }, wendy] },
         "/team/list": [
             red,
             with(json!({ "team_id": "poor" }), spent),
@@ -83,7 +92,8 @@ fn installation(provider: &str) -> Value {
         ],
         "/organization/list": [{ "organization_id": "big", "models": ["fast"], "litellm_budget_table": { "rpm_limit": 1 } }],
         "/project/list": [{ "project_id": "apollo", "models": ["fast"], "litellm_budget_table": { "max_budget": 0 } }],
-        "/budget/list": [{ "budget_id": "five", "max_budget": 5, "budget_duration": "1mo" }],
+        "/budget/list": [{ "budget_id": "five", "max_budget": 5, "budget_duration": "1mo", "name": "Five", "budget_reset_count": 0 }],
+        "/management/v1/apps": [app("app", json!("five")), app("open", Value::Null)],
         "/v2/model/info": { "data": [
             model("fast", json!({ "access_groups": ["cheap"] })), model("smart", json!({})), model("own", json!({ "team_id": "red" })),
         ] },
@@ -154,7 +164,7 @@ impl Move<'_> {
         let dry = self.import("--dry-run").await;
         self.installation.lock()["/v2/guardrails/list"] = Value::Null;
         assert!(dry.errors.contains("--ignore proxy.guardrails"), "{dry:?}");
-        assert!(dry.ok().contains("25 keys imported (dry run)"));
+        assert!(dry.ok().contains("29 keys imported (dry run)"));
         assert_eq!(self.run("get service litellm", "").await.code, 3);
     }
 
@@ -163,7 +173,9 @@ impl Move<'_> {
         let (steps, _) = run.errors.split_once("needs no action").unwrap_or_else(|| panic!("{run:?}"));
         for part in [
             "update secret",
-            "key.allowed_planets",
+            "the column `key.allowed_planets` is unknown",
+            "`key.allowed_ips` is not carried",
+            "`key.app_budget` is not carried",
             "key.models",
             "team.guardrails",
             "user.policies",
@@ -173,16 +185,29 @@ impl Move<'_> {
         }
         assert_eq!(self.import("").await.ok(), "Nothing has changed\n");
 
-        for alias in ["open", "narrow", "renewed", "slow", "slow-too", "per-model", "ann-in-red", "busy", "of-big"] {
+        for alias in [
+            "open",
+            "narrow",
+            "renewed",
+            "slow",
+            "slow-too",
+            "per-model",
+            "ann-in-red",
+            "wendy-in-red",
+            "busy",
+            "of-big",
+        ] {
             assert_eq!(self.status(alias, "fast").await, 200, "{alias}");
         }
-        for alias in ["spent", "tier", "ann", "bob-in-red", "poor", "of-apollo"] {
+        for alias in ["spent", "tier", "ann", "bob-in-red", "poor", "of-apollo", "of-wendy"] {
             assert_eq!(self.status(alias, "fast").await, 422, "{alias}");
         }
         for alias in ["slow", "busy-too", "of-big-too"] {
             assert_eq!(self.status(alias, "fast").await, 429, "{alias}");
         }
-        for alias in ["blocked", "expired", "disjoint", "unknown", "garbled", "guarded", "of-eve", "of-acme"] {
+        for alias in
+            ["blocked", "expired", "disjoint", "unknown", "garbled", "guarded", "of-eve", "of-acme", "fenced", "app"]
+        {
             assert!(self.is_refused(alias, "fast").await, "{alias}");
         }
         for (alias, model) in

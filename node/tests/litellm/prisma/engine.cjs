@@ -84,7 +84,11 @@ async function serve(port) {
       outgoing.writeHead(500).end();
     }
   });
-  server.listen(port, "127.0.0.1");
+  // LiteLLM learns the port from this line of the engine's log.
+  server.listen(port, "127.0.0.1", () => {
+    const fields = { message: "Started query engine http server on 127.0.0.1", ip: "127.0.0.1", port: server.address().port };
+    console.log(JSON.stringify({ target: "query_engine::server", fields }));
+  });
 }
 
 if (process.argv[2] === "-p") serve(Number(process.argv[3]));

@@ -1,10 +1,11 @@
 //! What a LiteLLM proxy's API shows, and the changes that bring it into a cluster. `commands/migrate.rs` does all I/O for it.
 //!
 //! [`config`] rebuilds a configuration, which is converted like a file and becomes the [`service`]. [`callers`] makes teams,
-//! Users and keys. It reads each row's [`limits`], which become a [`scope`], Budgets and [`rates`]. [`stored`] compares it all
-//! with what the cluster has.
+//! Users and keys. It reads each row's [`columns`] as [`limits`], which become a [`scope`], Budgets and [`rates`]. [`stored`]
+//! compares it all with what the cluster has.
 
 mod callers;
+mod columns;
 mod config;
 mod limits;
 mod rates;
@@ -36,6 +37,8 @@ use crate::commands::import::service::Callers;
 pub const ROWS_MAX: usize = 100_000;
 /// The annotation of a Service that is disabled until its first import ends.
 pub const UNFINISHED: &str = "litellm-unfinished";
+/// The route of LiteLLM's apps, each of which gives a key, team or project further budgets.
+pub const APPS: &str = "/management/v1/apps";
 /// How many names a message lists.
 const NAMED_MAX: usize = 3;
 /// The tables of an export, and their IDs. A row also has the IDs of later tables, to which it belongs.

@@ -18,7 +18,7 @@ use prost_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
-    Destination, Installation, Migration, Outcome, abridged, is_among, is_empty, items,
+    APPS, Destination, Installation, Migration, Outcome, abridged, is_among, is_empty, items,
     limits::{self, Limit, Limits, Measure, Owner},
     rates::Rates,
     scope::{self, Models, NO_MODELS, Served},
@@ -51,6 +51,8 @@ pub struct Source<'a> {
     incomplete: HashSet<String>,
     /// By the IDs of the team and the user.
     memberships: HashMap<[&'a str; 2], &'a Value>,
+    /// The type and ID of each key, team or project whose app may have a budget.
+    limited_apps: HashSet<[&'a str; 2]>,
 }
 
 impl<'a> Source<'a> {
@@ -66,7 +68,27 @@ impl<'a> Source<'a> {
             let rows = items(&team["team_memberships"]).iter().filter(|row| row.is_object());
             memberships.extend(rows.map(|row| ([id.as_str(), text(&row["user_id"])], row)));
         }
-        Self { installation, migration, config, spec, served: Served::new(config), incomplete, memberships }
+
+        let limited_apps = items(installation.response(APPS))
+            .iter()
+            .filter(|app| ["budget_id", "budget", "app_group_id"].iter().any(|member| !is_empty(&app[member])))
+            .map(|app| [text(&app["resource_type"]), text(&app["resource_id"])])
+            .collect();
+        Self {
+            installation,
+            migration,
+            config,
+            spec,
+            served: Served::new(config),
+            incomplete,
+            memberships,
+            limited_apps,
+        }
+    }
+
+    /// The field that isn't carried, if this resource is an app with a budget.
+    fn app_budget(&self, resource_type: &str, id: &str) -> Option<String> {
+        self.limited_apps.contains(&[resource_type, id]).then(|| "app_budget".to_owned())
     }
 
     /// Whether the guardrail of this name checks every call here.
@@ -178,6 +200,8 @@ pub struct Planner<'a, 'd> {
     parents: HashMap<[&'a str; 2], Rc<Parent>>,
     /// For each field that isn't carried, the keys that it disables.
     disabled: BTreeMap<String, Vec<String>>,
+    /// The fields that are columns of a newer LiteLLM.
+    unknown: HashSet<String>,
     /// For each note, the names that it is about.
     notes: BTreeMap<&'static str, BTreeSet<String>>,
 }
@@ -209,6 +233,7 @@ impl<'a, 'd> Planner<'a, 'd> {
             group: String::new(),
             parents: HashMap::new(),
             disabled: BTreeMap::new(),
+            unknown: HashSet::new(),
             notes: BTreeMap::new(),
         }
     }
@@ -235,6 +260,9 @@ impl<'a, 'd> Planner<'a, 'd> {
 
         let steps = self.disabled.iter().map(|(field, keys)| {
             let (cause, remedy) = match field.contains('.') {
+                true if self.unknown.contains(field) => {
+                    (format!("the column `{field}` is unknown, and may restrict them"), "clear it at LiteLLM")
+                }
                 true => (format!("`{field}` is not carried"), "replace it"),
                 false => (format!("their {field}'s limits are unknown"), "supply them"),
             };
@@ -269,6 +297,7 @@ impl<'a, 'd> Planner<'a, 'd> {
         let mut limits = Limits::read(source, row, None);
         limits.uncarried.extend(source.incomplete.contains(id).then(|| "own_models".to_owned()));
         limits.uncarried.extend(source.has_policy("teams", text(&row["team_alias"])).then(|| "policies".to_owned()));
+        limits.uncarried.extend(source.app_budget("team", id));
         self.put_budgets(&identity, &json!({"team": name}), &mut limits)?;
 
         let mut restrictions = self.restrictions(Owner::Team, id, &limits)?;
@@ -289,7 +318,9 @@ impl<'a, 'd> Planner<'a, 'd> {
             return Ok(Restrictions::none());
         }
         let row = self.source.row(if owner == Owner::Project { "projects" } else { "organizations" }, id);
-        let mut restrictions = self.restrictions(owner, id, &Limits::read(self.source, row, None))?;
+        let mut limits = Limits::read(self.source, row, None);
+        limits.uncarried.extend(self.source.app_budget(owner.word(), id));
+        let mut restrictions = self.restrictions(owner, id, &limits)?;
         restrictions.uncarried.extend(row.is_null().then(|| owner.word().to_owned()));
         Ok(restrictions)
     }
@@ -303,7 +334,7 @@ impl<'a, 'd> Planner<'a, 'd> {
         let subject = json!({"user": name});
 
         let mut limits = Limits::read(source, row, None);
-        let is_total = |limit: &Limit| limit.field == "max_budget";
+        let is_total = |limit: &Limit| is_among("max_budget budget_limits", &limit.field);
         let mut restrictions = Restrictions::none();
         if team.is_empty() {
             let mut personal = Limits::read(source, row, None);
@@ -369,6 +400,7 @@ impl<'a, 'd> Planner<'a, 'd> {
 
         let mut limits = Limits::read(source, row, None);
         limits.uncarried.extend(source.has_policy("keys", text(&row["key_alias"])).then(|| "policies".to_owned()));
+        limits.uncarried.extend(source.app_budget("virtual_key", text(&row["key_id"])));
         self.put_budgets(&identity, &json!({"key": name}), &mut limits)?;
         let mut restrictions = self.restrictions(Owner::Key, "", &limits)?;
         restrictions.add(&self.above(Owner::Project, text(&row["project_id"]))?);
@@ -474,7 +506,9 @@ impl<'a, 'd> Planner<'a, 'd> {
             policies.insert(name);
         }
 
-        let uncarried = uncarried.iter().map(|field| format!("{}.{field}", owner.word())).collect();
+        let qualified = |field: &String| format!("{}.{field}", owner.word());
+        self.unknown.extend(limits.unknown.iter().map(qualified));
+        let uncarried = uncarried.iter().map(qualified).collect();
         Ok(Restrictions { models: served.resolve(&limits.models), policies, is_blocked: limits.is_blocked, uncarried })
     }
 }

@@ -1,32 +1,19 @@
-//! What a row of a key, user, team, member, project or organization restricts. A column that isn't listed here counts as a
-//! restriction that can't be carried.
+//! What a row of a key, user, team, member, project or organization restricts. A column that `columns.txt` lacks counts as
+//! a restriction that can't be carried.
 
 use octelium_api::duration;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 
-use super::{callers::Source, is_among, is_empty, items, members, text};
+use super::{callers::Source, columns, is_among, is_empty, items, members, text};
 use crate::commands::import::litellm::{
     budget::{calendar, dollars},
     deployment::is_valid_name,
     settings::shown,
 };
 
-/// The columns that restrict no call to a model, or that are read with another.
-const HARMLESS: &str = "spend total_spend created_at updated_at created_by updated_by token key_name soft_budget_cooldown \
-    rotation_count auto_rotate is_session_token *_alias budget_duration budget_reset_at budget_id litellm_budget_table key_type \
-    model_spend soft_budget settings_updated_at last_active rotation_interval last_rotation_at key_rotation_at last_refreshed_at \
-    user_email user_role sso_user_id password password_reset_required last_breach_check_at key_count teams users user \
-    created_by_user organization_memberships admins members members_with_roles team_memberships team_member_permissions \
-    default_team_member_models allow_team_guardrail_config model_id description access_group_ids budget_fallbacks \
-    temp_budget_increase temp_budget_expiry allowed_cache_controls";
 /// Unknown columns that restrict by being `false`.
 const SWITCHES: &str = "enabled active is_enabled is_active";
-/// `metadata` is free-form, so only these names in it restrict.
-const OF_METADATA: &str = "*_limit *_limits allowed_* denied_* blocked_* enforce* require_* max_* policies prompts disable_fallbacks \
-    end_user_budget_id model_config";
-/// Permissions for what the Service doesn't offer, such as MCP servers.
-const OF_OTHER_SERVICES: &str = "object_permission_id mcp_* agents agent_access_groups search_tools skills";
 const MODEL_BYTES_MAX: usize = 256;
 const DOLLARS_MAX: f64 = 1e9;
 const COUNT_MAX: f64 = 1e15;
@@ -90,6 +77,8 @@ pub struct Limits {
     pub is_blocked: bool,
     /// The fields that can't be carried.
     pub uncarried: Vec<String>,
+    /// Those of them that are columns of a newer LiteLLM.
+    pub unknown: Vec<String>,
 }
 
 impl Limits {
@@ -112,6 +101,7 @@ impl Limits {
         for (name, value) in members(&row).filter(|(_, value)| !is_empty(value)) {
             if limits.column(source, &row, name, value).is_none() {
                 limits.uncarried.push(shown(name).to_owned());
+                limits.unknown.extend((!columns::is_known(name)).then(|| shown(name).to_owned()));
             }
         }
         if !limits.models.is_empty() {
@@ -183,8 +173,7 @@ impl Limits {
             }
             "guardrails" => names(value).is_some_and(|names| names.iter().all(|name| source.always_guards(name))),
             "tags" => items(value).iter().all(|tag| !source.is_tag_limited(text(tag))),
-            "mcp_rpm_limit" | "max_budget_alert_emails" | "allowed_passthrough_routes" => true,
-            _ => *value == false || !is_among(OF_METADATA, name),
+            _ => *value == false || columns::is("metadata-harmless", name) || !columns::is("metadata-limits", name),
         }
     }
 
@@ -196,7 +185,7 @@ impl Limits {
                 "max_budget" | "budget_limit" => self.add(field, period(duration)?, value, model)?,
                 "rpm_limit" => self.add(field, Measure::Requests, value, model)?,
                 "tpm_limit" => self.add(field, Measure::Tokens, value, model)?,
-                "time_period" | "budget_duration" | "reset_at" => {}
+                "time_period" | "budget_duration" | "reset_at" | "window_start" => {}
                 _ => return None,
             }
         }
@@ -220,19 +209,20 @@ impl Limits {
 }
 
 fn is_harmless(row: &Value, name: &str, value: &Value) -> bool {
-    let has_only =
-        |patterns| value.is_object() && members(value).all(|(name, it)| is_empty(it) || is_among(patterns, name));
+    let has_only = |is_harmless: fn(&str) -> bool| {
+        value.is_object() && members(value).all(|(name, it)| is_empty(it) || is_harmless(name))
+    };
     match name {
         "object_permission_id" => row["object_permission"].is_object(),
-        "object_permission" => has_only(OF_OTHER_SERVICES),
-        "permissions" => has_only("get_spend_routes"),
+        "object_permission" => has_only(|name| columns::is("permission-harmless", name)),
+        "permissions" => has_only(|name| name == "get_spend_routes"),
         // Those aliases lead to the team's own deployments, which have their public names here.
         "litellm_model_table" => {
             let aliases = &value["model_aliases"];
             !aliases.is_string() && members(aliases).all(|(_, model)| text(model).starts_with("model_name_"))
         }
         _ if *value == false => !is_among(SWITCHES, name),
-        _ => is_among(HARMLESS, name),
+        _ => columns::is("harmless", name),
     }
 }
 
