@@ -1,5 +1,6 @@
-"""The passes in the provider's own protocol that compare bytes: plain, and with guards."""
+"""The passes in the provider's own protocol that compare bytes: plain, without a type, and with guards."""
 
+import copy
 import json
 import re
 from collections.abc import Iterator
@@ -10,7 +11,7 @@ import formats
 import rules
 from gateway import Gateway, Result, Upstream
 from outcomes import Outcome, fault, refusal
-from recordings import Recording
+from recordings import Recording, Response
 from rules import Json
 
 Outcomes = Iterator[tuple[Recording, Outcome]]
@@ -97,12 +98,23 @@ def compare(recording: Recording, result: Result) -> Outcome:
         if wants_usage or others == response.events or others != formats.events(body):
             return fault(f"the response changed: {result.error}", result.response.body[-200:])
         changes.append("response")
+    if lost := [name for name, value in response.headers.items() if result.response.headers.get(name) != value]:
+        return fault(f"a header of the response changed: {lost[0]}", result.response.headers.get(lost[0]))
     return Outcome(f"only documented changes of the {' and '.join(changes)}" if changes else "byte for byte")
 
 
 def plain(gateway: Gateway, recordings: list[Recording]) -> Outcomes:
     for recording, result in replay(gateway, recordings):
         yield recording, compare(recording, result)
+
+
+def untyped(gateway: Gateway, recordings: list[Recording]) -> Outcomes:
+    """ChatGPT's backend states no `Content-Type` for a stream, and the recordings have none of its responses."""
+    streams = [copy.copy(each) for each in recordings if "text/event-stream" in each.response.headers.get("content-type", "")]
+    for each in streams:
+        headers = {name: value for name, value in each.response.headers.items() if name != "content-type"}
+        each.response = Response(each.response.status, headers, each.response.body)
+    return plain(gateway, streams)
 
 
 def guards(gateway: Gateway, recordings: list[Recording]) -> Outcomes:

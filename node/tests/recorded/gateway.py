@@ -52,8 +52,12 @@ class Result:
 
 
 # The standard library's HTTP needs more CPU time than the node does.
-def write_message(start: str, headers: dict[str, str], body: bytes) -> bytes:
-    lines = [f"{name}: {value}" for name, value in (headers | {"content-length": len(body)}).items()]
+def write_message(start: str, headers: dict[str, str], body: bytes, *, is_stream: bool = False) -> bytes:
+    """Adds no header but the one that frames the body. No provider knows the length of a stream when it begins."""
+    framing = {"transfer-encoding": "chunked"} if is_stream else {"content-length": len(body)}
+    if is_stream:
+        body = b"".join(b"%x\r\n%b\r\n" % (len(chunk), chunk) for chunk in [*filter(None, [body]), b""])
+    lines = [f"{name}: {value}" for name, value in (headers | framing).items()]
     return "\r\n".join([start, *lines, "", ""]).encode() + body
 
 
@@ -89,7 +93,9 @@ class Handler(socketserver.StreamRequestHandler):
                 else:
                     self.server.received = request
                     response = self.server.respond(request)
-                self.wfile.write(write_message(f"HTTP/1.1 {response.status} Recorded", response.headers, response.body))
+                is_stream = response.status == 200 and request.is_stream
+                start = f"HTTP/1.1 {response.status} Recorded"
+                self.wfile.write(write_message(start, response.headers, response.body, is_stream=is_stream))
         except ConnectionError:
             return
 
@@ -187,8 +193,7 @@ class Gateway:
             self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.sent += 1
         own = {"user-agent": f"replay/{self.sent}", "host": f"{self.services[upstream]}.{DOMAIN}", "authorization": f"Bearer {self.key}"}
-        headers = {"content-type": "application/json"} | request.headers | own
-        self.connection.sendall(write_message(f"POST {request.path} HTTP/1.1", headers, request.body))
+        self.connection.sendall(write_message(f"POST {request.path} HTTP/1.1", request.headers | own, request.body))
         with self.connection.makefile("rb") as stream:
             status, headers, body = read_message(stream)
         if headers.get("connection") == "close":

@@ -30,6 +30,7 @@ def check_rules(_gateway: Gateway, chosen: list[Recording]) -> direct.Outcomes:
 PASSES = {
     "rules": check_rules,
     "plain": direct.plain,
+    "untyped": direct.untyped,
     "budget": budgets.budget,
     "bound": budgets.bound,
     "guards": direct.guards,

@@ -130,7 +130,7 @@ def question(api: str, model: str, is_stream: bool) -> Request:
         "messages": ("/v1/messages", chat | {"max_tokens": 4096}),
         "gemini": (f"/v1beta/models/MODEL:{method}", {"contents": [{"role": "user", "parts": [{"text": "Hello"}]}]}),
     }[api]
-    return with_model(api, path, {}, body, model)
+    return with_model(api, path, {"content-type": "application/json"}, body, model)
 
 
 def source(recording: Recording, caller: str) -> tuple[Upstream, str] | None:
