@@ -40,6 +40,7 @@ use octelium_policy::{Condition, Expression, Reads};
 pub(super) use self::compile::{Compiler, service};
 pub use self::{
     allow::{Allows, Overlap},
+    bare_name::{BareName, Candidates},
     cache::Cache,
     health::{Averages, Health, List, Outage},
     identity::Resolved,

@@ -177,7 +177,16 @@ pub fn beyond(lists: Lists<'_>, closes: bool, route: &Route, context: &Context<'
 
 /// Whether a scope with these models has the one that is asked for.
 pub fn covers_model(listed: &[String], route: &Route, asked: &str) -> bool {
-    let is_listed = |model: Resolved<'_>| listed.iter().any(|name| model.is_spelled_by(name));
+    covers_for_caller(listed, route, asked, &|_| true)
+}
+
+/// A name without a prefix in the scope means what it would in a call of somebody who `may_use` these models.
+fn covers_for_caller(listed: &[String], route: &Route, asked: &str, may_use: &dyn Fn(&Resolved<'_>) -> bool) -> bool {
+    let is_listed = |model: Resolved<'_>| {
+        listed.iter().any(|name| model.is_spelled_by(name))
+            || covers(listed, &model.sent)
+                && route.qualified_name(&model.sent, may_use).is_some_and(|name| model.is_spelled_by(&name))
+    };
     covers(listed, asked)
         || route.edition.scopes_follow_names() && route.resolve(asked).map(is_listed).min() == Some(true)
 }
@@ -188,7 +197,9 @@ fn model(context: &Context<'_>) -> Option<Value> {
 
 /// `None` if the request isn't one to models.
 fn has_model(listed: &[String], route: &Route, context: &Context<'_>) -> Option<bool> {
-    let is_listed = matches!(model(context), Some(Value::String(name)) if covers_model(listed, route, &name));
+    let may_use = |model: &Resolved<'_>| route.may_use(model, None, context);
+    let is_listed =
+        matches!(model(context), Some(Value::String(name)) if covers_for_caller(listed, route, &name, &may_use));
     match (context.model, context.request) {
         _ if is_listed => Some(true),
         (Some(model), _) => Some(matches!(model, Value::Null)),

@@ -102,7 +102,7 @@ impl<'a> Entrance<'a> {
 pub(crate) struct Rehearsal<'a> {
     pub question: &'a Question,
     pub means: Means<'a>,
-    /// The worker that asks MCP servers for their lists, if any may.
+    /// The worker that asks MCP servers and providers for their lists, if any may.
     pub lister: Option<&'a Rc<Proxy>>,
     pub seen: RefCell<Seen>,
     has_reached_rules: Cell<bool>,

@@ -29,7 +29,7 @@ mod files;
 pub(crate) mod guards;
 mod list;
 pub(crate) mod meter;
-mod normalize;
+pub(crate) mod normalize;
 pub(crate) mod ollama;
 mod outgoing;
 mod own_account;

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use crate::{
     Proxy, RouteContext, a2a,
     decision::{approval, openapi},
-    entrance::Entrance,
+    entrance::{Entrance, Rehearsal},
     exchange::{Exchange, Request},
     grpc,
     identity::authenticate::TokenVerifier,
@@ -245,7 +245,16 @@ pub(crate) async fn read(
             Box::pin(reading).await
         }
         Protocol::Http | Protocol::Grpc(_) | Protocol::Llm(_) | Protocol::Mcp(_) | Protocol::A2a(_) => {
-            read_body(entrance.proxy(), exchange, route, reads).await
+            let lister = match entrance {
+                Entrance::Connection(proxy)
+                | Entrance::Tool(proxy)
+                | Entrance::Portal(proxy)
+                | Entrance::Rehearsal(&Rehearsal { lister: Some(proxy), .. }) => {
+                    llm::normalize::Lister::Worker(RouteContext { proxy, route, routes })
+                }
+                Entrance::Rehearsal(rehearsal) => llm::normalize::Lister::Nobody(rehearsal),
+            };
+            read_body(entrance.proxy(), lister, exchange, route, reads).await
         }
     }
 }
@@ -255,6 +264,7 @@ pub(crate) async fn read(
 #[inline]
 pub(crate) async fn read_body(
     proxy: Option<&Proxy>,
+    lister: llm::normalize::Lister<'_>,
     exchange: &mut Exchange,
     route: &Arc<Route>,
     reads: Reads,
@@ -266,7 +276,7 @@ pub(crate) async fn read_body(
             if let Some(proxy) = proxy.filter(|proxy| proxy.views.clock.is_in_doubt()) {
                 Box::pin(llm::await_date(proxy, &call)).await?;
             }
-            Box::pin(llm::admit::read(call, proxy, exchange, service)).await?;
+            Box::pin(llm::admit::read(call, proxy, lister, exchange, service)).await?;
             // Before plugins, so that a call which a stopping node refuses uses up no limit.
             if let Some(guard) = exchange.guard.as_ref().filter(|_| exchange.request.method == http::Method::POST) {
                 guard.begin_call(Kind::ModelCall)?;

@@ -84,7 +84,7 @@ impl Reader for Offline {
     }
 }
 
-/// Rehearses on a worker, which asks MCP servers for their lists as it would for the request.
+/// Rehearses on a worker, which asks MCP servers and providers for their lists as it would for the request.
 pub(crate) async fn on_worker(proxy: &Rc<Proxy>, question: &Question) -> Seen {
     rehearse(Rehearsal::new(question, Means::of(proxy), Some(proxy))).await
 }

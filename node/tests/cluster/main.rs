@@ -89,6 +89,7 @@ mod lists;
 mod llm {
     mod bad_providers;
     mod bad_requests;
+    mod bare_names;
     mod batches;
     mod budget_resources;
     mod budgets;

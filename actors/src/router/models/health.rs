@@ -21,6 +21,9 @@ use super::{
 
 /// Behind a wildcard, so many models of a target can cool at once.
 const MODELS_MAX: usize = 256;
+/// So many names outside the catalog are labels of a target's metrics, and so many of them can come from one caller.
+const LABELS_MAX: usize = 256;
+const LABELS_OF_CALLER_MAX: usize = 64;
 
 /// How a target is doing.
 #[derive(Default)]
@@ -33,6 +36,10 @@ pub struct Health {
     pub last_failure: ArcSwapOption<Cause>,
     /// The provider's own list of models.
     pub list: ArcSwapOption<List>,
+    /// When that was last asked for. Whoever asks holds the lock, so that others wait for the same answer.
+    pub list_asked: tokio::sync::Mutex<Option<std::time::Instant>>,
+    /// The names of models outside the catalog that have series of metrics, each with the caller who first used it.
+    labels: ArcSwap<HashMap<Arc<str>, u64>>,
     first_content_micros: AtomicU64,
     measured_micros: AtomicU64,
     whole: Cooling,
@@ -84,6 +91,23 @@ impl Health {
     /// The same without failures, for people; zero before there was any content.
     pub fn measured_first_content(&self) -> Duration {
         Duration::from_micros(self.measured_micros.load(Relaxed))
+    }
+
+    /// Whether metrics may have this name, which no table has. A lenient server answers any name that a caller invents.
+    pub fn admits_label(&self, model: &Arc<str>, caller: u64) -> bool {
+        let labels = self.labels.load();
+        if labels.contains_key(model) {
+            return true;
+        }
+        let own = labels.values().filter(|first| **first == caller);
+        if labels.len() >= LABELS_MAX || own.count() >= LABELS_OF_CALLER_MAX {
+            return false;
+        }
+
+        let mut next = HashMap::clone(&labels);
+        next.insert(model.clone(), caller);
+        self.labels.store(Arc::new(next));
+        true
     }
 
     /// A request is sent.

@@ -199,7 +199,7 @@ async fn explain(
     explaining.await.map_err(|_| stopped())?
 }
 
-/// Has a worker read MCP requests, since only workers reach the servers that list tools.
+/// Has a worker read requests to tools and models, since only workers reach the servers that list them.
 struct Listing {
     worker: mpsc::Sender<WorkerQuestion>,
     reader: Arc<dyn Reader>,
@@ -214,7 +214,8 @@ impl Reader for Listing {
             self.worker.try_send((question.clone(), reply)).ok()?;
             replied.blocking_recv().ok()
         };
-        let needs_lists = question.route.mcp.is_some() && question.sample.annotations.is_empty();
+        let needs_lists =
+            question.route.llm.is_some() || question.route.mcp.is_some() && question.sample.annotations.is_empty();
         let may_list = self.scope.has(&question.route.reference.name)
             && question.session.as_ref().is_none_or(|session| self.scope.has(&session.user.reference.name));
         (needs_lists && may_list).then(ask).flatten().unwrap_or_else(|| self.reader.read(question))

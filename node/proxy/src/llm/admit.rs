@@ -17,7 +17,8 @@ use percent_encoding::percent_decode_str;
 use super::{
     Call, ModelContext, conversations,
     dialect::{Dialect, arrival},
-    files, normalize,
+    files,
+    normalize::{self, Lister},
     stored::resumed,
     voice,
 };
@@ -186,10 +187,15 @@ pub(crate) fn take_key(request: &mut Request, verifier: &TokenVerifier, routes: 
 pub(crate) async fn read(
     call: Rc<Call>,
     proxy: Option<&Proxy>,
+    lister: Lister<'_>,
     exchange: &mut Exchange,
     service: &LlmService,
 ) -> Result<(), Rejection> {
-    let call = if call.ollama.is_some() { Box::pin(super::ollama::read(call, exchange, service)).await? } else { call };
+    let call = if call.ollama.is_some() {
+        Box::pin(super::ollama::read(call, lister, exchange, service)).await?
+    } else {
+        call
+    };
     let Some(route) = &call.route else {
         if exchange.request.wants_upgrade && exchange.request.escaped_path().ends_with("/responses") {
             return Err(Rejection::new(Code::WebSocketUnsupported, "Responses isn't served over WebSocket; use POST"));
@@ -238,7 +244,7 @@ pub(crate) async fn read(
     };
     if let Some(changes) = normalize::Changes::of(exchange, route, &prompt)
         && let Some(changed) =
-            Box::pin(changes.apply(&exchange.request, &bytes, service.limits.max_request_bytes as usize)).await?
+            Box::pin(changes.apply(lister, exchange, &bytes, service.limits.max_request_bytes as usize)).await?
     {
         prompt = self::prompt(route, &exchange.request, &changed).await?;
         exchange.request.body = Body::full(changed.clone());

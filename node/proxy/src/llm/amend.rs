@@ -74,7 +74,7 @@ pub(crate) fn obstacle(call: &Call, exchange: &Exchange, models: &Models) -> Opt
         None => None,
     };
     let name = chosen.as_ref().map_or(asked, |(name, _)| &**name);
-    models.find(name).is_none().then(|| super::unknown_model(name))
+    models.find(name).is_none().then(|| super::normalize::unknown_model(exchange, name))
 }
 
 /// The plugins whose conditions hold for a request, with what their expressions have made.

@@ -27,9 +27,10 @@ use crate::{
     respond::{Code, Rejection},
 };
 
-/// How long a provider's list is kept, and how long its failure to send one.
+/// How long a provider's list is kept.
 const KEPT_FOR: Duration = Duration::from_secs(600);
-const FAILURE_KEPT_FOR: Duration = Duration::from_secs(10);
+/// The least time between two requests for it.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 const LIST_BYTES_MAX: usize = 8 << 20;
 const LIST_MODELS_MAX: usize = 2000;
@@ -99,16 +100,40 @@ fn lister(model: &ModelRoute) -> Option<&Arc<Target>> {
     model.targets.first().filter(|target| !target.has_one_model)
 }
 
-/// A provider that fails costs only its own names.
+/// One caller at a time fetches it. A provider that fails keeps its last list, and costs only its own names.
 pub(super) async fn provider_list(
     cx: RouteContext<'_>,
     cause: (&exchange::Request, Option<&Caller>),
     target: &Target,
 ) -> Arc<List> {
-    let RouteContext { proxy, route, routes } = cx;
-    if let Some(known) = target.health.list.load_full().filter(|known| Instant::now() < known.expires) {
+    // What one User's credential has fetched is for nobody else.
+    if target.config.has_personal_credential() {
+        let models = fetch(cx, cause, target).await.unwrap_or_default();
+        return Arc::new(List { models, expires: Instant::now() });
+    }
+
+    let health = &target.health;
+    let is_usable = |known: &Arc<List>| Instant::now() < known.expires || health.list_asked.try_lock().is_err();
+    if let Some(known) = health.list.load_full().filter(is_usable) {
         return known;
     }
+
+    let mut asked = health.list_asked.lock().await;
+    // The time is noted first, so that callers who leave early cause no further requests.
+    if asked.is_none_or(|at| at.elapsed() >= PAUSE_MIN) {
+        *asked = Some(Instant::now());
+        if let Some(models) = fetch(cx, cause, target).await {
+            health.list.store(Some(Arc::new(List { models, expires: Instant::now() + KEPT_FOR })));
+        }
+    }
+    health.list.load_full().unwrap_or_else(|| Arc::new(List { models: Vec::new(), expires: Instant::now() }))
+}
+
+async fn fetch(
+    RouteContext { proxy, route, routes }: RouteContext<'_>,
+    cause: (&exchange::Request, Option<&Caller>),
+    target: &Target,
+) -> Option<Vec<(String, serde_json::Value)>> {
     let fetch = async {
         // A list names no provider, so a caller's credential might be meant for another.
         if target.config.is_from_caller {
@@ -128,12 +153,5 @@ pub(super) async fn provider_list(
         let entries = list::read(target.api.protocol, &body).take(LIST_MODELS_MAX);
         Some(entries.filter_map(|(name, entry)| Some((name, serde_json::from_slice(entry.raw()).ok()?))).collect())
     };
-    let models: Option<Vec<_>> = timeout(FETCH_TIMEOUT, fetch).await.ok().flatten();
-    let expires = Instant::now() + if models.is_some() { KEPT_FOR } else { FAILURE_KEPT_FOR };
-    let list = Arc::new(List { models: models.unwrap_or_default(), expires });
-    // What one User's credential has fetched is for nobody else.
-    if !target.config.has_personal_credential() {
-        target.health.list.store(Some(list.clone()));
-    }
-    list
+    timeout(FETCH_TIMEOUT, fetch).await.ok().flatten()
 }

@@ -1,8 +1,17 @@
 //! Spells out what frameworks send by default: a model without its provider, and tokens in place of text. It happens on arrival,
 //! so that rules, scopes, guards and budgets see what the provider will get.
 
+use std::pin::pin;
+
 use bytes::Bytes;
-use octelium_actors::router::{Route, models::Resolved};
+use futures_util::future::join_all;
+use octelium_actors::{
+    access,
+    router::{
+        Route,
+        models::{BareName, Candidates, Resolved, Target},
+    },
+};
 use octelium_llm::{
     Endpoint, Prompt, Protocol, Recognized, edit, form,
     json::{self, Json},
@@ -10,8 +19,11 @@ use octelium_llm::{
 };
 use octelium_plugins::buffer;
 
+use super::list;
 use crate::{
-    Now,
+    Now, RouteContext,
+    decision::{closed, in_flight},
+    entrance::Rehearsal,
     exchange::{Exchange, Request},
     inbound::body,
     respond::{Code, Rejection},
@@ -19,6 +31,16 @@ use crate::{
 
 /// Longer names are in no table, and the caller isn't known yet.
 const SEGMENT_BYTES_MAX: usize = 256;
+/// A refusal suggests so many full names.
+const SUGGESTIONS_MAX: usize = 4;
+
+/// Who asks providers for their lists of models.
+#[derive(Clone, Copy)]
+pub(crate) enum Lister<'a> {
+    Worker(RouteContext<'a>),
+    /// This rehearsal may ask no server.
+    Nobody(&'a Rehearsal<'a>),
+}
 
 /// The path and query with the full name of the model, if the path has a bare one.
 pub(super) fn qualified_target(request: &Request, recognized: &Recognized) -> Option<String> {
@@ -27,52 +49,125 @@ pub(super) fn qualified_target(request: &Request, recognized: &Recognized) -> Op
         return None;
     }
 
-    let name = request.route.as_ref()?.qualified_name(&recognized.model(), |_| true)?;
+    // No list is fetched for a stranger, and the result mustn't depend on what others have asked for.
+    let name = request.route.as_ref()?.look_up_bare(&recognized.model(), |_| true).only(|_| None)?;
     let mut target = upstream_path(recognized, request.escaped_path(), "", &name)?;
     target.extend(request.query().into_iter().flat_map(|query| ["?", query]));
     Some(target)
 }
 
-/// The full name of a model that the caller asks for by a bare one.
+/// The full name of a model that the caller asks for by a bare one, where there is no time to ask providers.
 pub(super) fn qualified_name(exchange: &Exchange, asked: &str) -> Option<String> {
-    let route = exchange.request.route.as_ref()?;
-    route.qualified_name(asked, |model| {
+    look_up(exchange.request.route.as_ref()?, exchange, asked).only(|_| None)
+}
+
+/// The same with providers' own lists, which are fetched only for a name that the catalog lacks.
+pub(super) async fn listed_name(
+    lister: Lister<'_>,
+    exchange: &mut Exchange,
+    asked: &str,
+) -> Result<Option<String>, Rejection> {
+    let Some(route) = exchange.request.route.clone() else { return Ok(None) };
+    let name = look_up(&route, exchange, asked);
+    let targets =
+        if let BareName::Unknown(candidates) = &name { to_ask(&route, exchange, candidates) } else { Vec::new() };
+
+    match lister {
+        _ if targets.is_empty() => {}
+        Lister::Nobody(rehearsal) => rehearsal.skip("the look-up in providers' lists of models"),
+        Lister::Worker(cx) => {
+            let (guard, watched, _) = exchange.guarded();
+            let cause = (watched.request, watched.caller);
+            let lists = join_all(targets.iter().map(|target| list::provider_list(cx, cause, target)));
+            in_flight::until_revoked(guard, watched, pin!(lists)).await?;
+        }
+    }
+    Ok(name.only(Target::last_list))
+}
+
+/// A caller whom rules could allow nothing causes no request, and neither does one to whom a provider is closed.
+fn to_ask<'a>(route: &Route, exchange: &Exchange, candidates: &Candidates<'a>) -> Vec<&'a Target> {
+    let session = exchange.session().map(AsRef::as_ref);
+    let context = octelium_actors::context_of(route, session, None, Now::at(exchange.request.started).unix_nanos);
+    let mut targets = if access::could_allow(route, session, &context) { candidates.to_ask() } else { Vec::new() };
+    targets.retain(|target| closed::check(exchange, &target.config).is_ok());
+    targets
+}
+
+#[inline]
+fn look_up<'a>(route: &'a Route, exchange: &Exchange, asked: &'a str) -> BareName<'a> {
+    route.look_up_bare(asked, |model| {
         let session = exchange.session().map(AsRef::as_ref);
         let now = Now::at(exchange.request.started).unix_nanos;
         route.may_use(model, session, &octelium_actors::context_of(route, session, None, now))
     })
 }
 
-/// What may have to change in a body.
-pub(super) struct Changes {
-    model: Option<String>,
-    /// The member that names it.
-    member: &'static str,
-    decodes_tokens: bool,
+/// The refusal of a name that nothing serves. If it only lacks its provider, it says what to write.
+#[cold]
+pub(super) fn unknown_model(exchange: &Exchange, asked: &str) -> Rejection {
+    let name = exchange.request.route.as_ref().map(|route| look_up(route, exchange, asked));
+    let mut names = name.map(|name| name.meanings(Target::last_list)).unwrap_or_default();
+    if names.is_empty() {
+        return super::unknown_model(asked);
+    }
+
+    names.sort();
+    names.truncate(SUGGESTIONS_MAX);
+    Rejection::new(Code::ModelUnknown, format!("`{asked}` needs its provider here; write `{}`", names.join("` or `")))
 }
 
-impl Changes {
-    pub fn of(exchange: &Exchange, recognized: &Recognized, prompt: &Prompt) -> Option<Self> {
+/// What may have to change in a body.
+pub(super) struct Changes<'a> {
+    recognized: &'a Recognized,
+    prompt: &'a Prompt,
+    model: Option<String>,
+    /// Whether only providers can tell the model's full name.
+    needs_lists: bool,
+}
+
+impl<'a> Changes<'a> {
+    pub fn of(exchange: &Exchange, recognized: &'a Recognized, prompt: &'a Prompt) -> Option<Self> {
         let is_in_body = recognized.endpoint.names_model() && !recognized.has_model();
         let route = exchange.request.route.as_ref().filter(|_| is_in_body)?;
 
-        let model = qualified_name(exchange, &prompt.model);
-        let name = model.as_deref().unwrap_or(&prompt.model);
-        let decodes_tokens = recognized.endpoint == Endpoint::Embeddings && needs_text(route, name);
-        let member = match recognized.endpoint {
-            Endpoint::ClientSecret => "session",
-            _ if prompt.is_agent => "agent",
-            _ => "model",
-        };
-        (model.is_some() || decodes_tokens).then_some(Self { model, member, decodes_tokens })
+        let changes = Self { recognized, prompt, model: None, needs_lists: false };
+        match look_up(route, exchange, &prompt.model) {
+            BareName::Known(name) => Some(Self { model: Some(name), ..changes }),
+            BareName::Unknown(_) => Some(Self { needs_lists: true, ..changes }),
+            BareName::Kept | BareName::Ambiguous(_) => changes.decodes_tokens(route).then_some(changes),
+        }
+    }
+
+    fn decodes_tokens(&self, route: &Route) -> bool {
+        self.recognized.endpoint == Endpoint::Embeddings
+            && needs_text(route, self.model.as_deref().unwrap_or(&self.prompt.model))
     }
 
     /// `None` if the body stays as it is.
-    pub async fn apply(self, request: &Request, sent: &Bytes, bytes_max: usize) -> Result<Option<Bytes>, Rejection> {
+    pub async fn apply(
+        mut self,
+        lister: Lister<'_>,
+        exchange: &mut Exchange,
+        sent: &Bytes,
+        bytes_max: usize,
+    ) -> Result<Option<Bytes>, Rejection> {
+        if self.needs_lists {
+            self.model = Box::pin(listed_name(lister, exchange, &self.prompt.model)).await?;
+        }
+
+        let request = &exchange.request;
+        let decodes_tokens = request.route.as_ref().is_some_and(|route| self.decodes_tokens(route));
+        let member = match self.recognized.endpoint {
+            Endpoint::ClientSecret => "session",
+            _ if self.prompt.is_agent => "agent",
+            _ => "model",
+        };
+        let model = self.model;
         let work = move |sent: &[u8]| {
-            let decoded = if self.decodes_tokens { tokens::as_texts(sent, bytes_max) } else { Ok(None) };
-            decoded.map(|decoded| match &self.model {
-                Some(model) => with_model(decoded.as_deref().unwrap_or(sent), self.member, model),
+            let decoded = if decodes_tokens { tokens::as_texts(sent, bytes_max) } else { Ok(None) };
+            decoded.map(|decoded| match &model {
+                Some(model) => with_model(decoded.as_deref().unwrap_or(sent), member, model),
                 None => decoded,
             })
         };

@@ -19,7 +19,11 @@ use octelium_policy::{Context, Value};
 use octelium_translate::ollama::{self, Operation, Reply};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{Call, ModelContext, admit, unknown_model};
+use super::{
+    Call, ModelContext, admit,
+    normalize::{self, Lister},
+    unknown_model,
+};
 use crate::{
     Now,
     exchange::{Exchange, Request},
@@ -79,7 +83,12 @@ fn begin(request: &mut Request, state: State, operation: Option<Operation>, rest
 }
 
 /// Replaces the body by the standard one. Returns another call if the body asks for another route than the path did.
-pub(super) async fn read(call: Rc<Call>, exchange: &mut Exchange, service: &LlmService) -> Result<Rc<Call>, Rejection> {
+pub(super) async fn read(
+    call: Rc<Call>,
+    lister: Lister<'_>,
+    exchange: &mut Exchange,
+    service: &LlmService,
+) -> Result<Rc<Call>, Rejection> {
     let (Some(state), Some(route)) = (call.ollama.clone(), exchange.request.route.clone()) else { return Ok(call) };
     let own = state.borrow().route;
     if own == ollama::Route::Closed {
@@ -120,21 +129,13 @@ pub(super) async fn read(call: Rc<Call>, exchange: &mut Exchange, service: &LlmS
             Err(unknown_model(&standard.model))
         }
         Operation::Models => {
-            let name = qualified(exchange, &standard.model);
+            let name = normalize::listed_name(lister, exchange, &standard.model).await?;
             let rest = format!("/{}", utf8_percent_encode(name.as_ref().unwrap_or(&standard.model), ESCAPED));
             let call = begin(&mut exchange.request, state, Some(Operation::Models), &rest);
             let is_lookup = call.route.as_ref().is_some_and(|route| route.endpoint == Endpoint::ModelsGet);
             if is_lookup { Ok(call) } else { Err(unknown_model(&standard.model)) }
         }
     }
-}
-
-/// The name with its provider that a call of this bare name would get.
-fn qualified(exchange: &Exchange, name: &str) -> Option<String> {
-    let route = exchange.request.route.as_ref()?;
-    let session = exchange.session().map(AsRef::as_ref);
-    let context = octelium_actors::context_of(route, session, None, Now::at(exchange.request.started).unix_nanos);
-    route.qualified_name(name, |model| route.may_use(model, session, &context))
 }
 
 /// Clients add `:latest` to a name without a tag. It stays where it may be a part of the name that rules and scopes know.

@@ -201,7 +201,7 @@ impl Plan {
         let prompt = admitted.prompt.clone();
         let chosen = super::amend::model(&exchange.request);
         let name = chosen.unwrap_or(&prompt.model);
-        let model = models.find(name).ok_or_else(|| super::unknown_model(name))?;
+        let model = models.find(name).ok_or_else(|| super::normalize::unknown_model(exchange, name))?;
         let (request, session) = (&exchange.request, exchange.session().map(AsRef::as_ref));
         let reparsed = models.reads.body_map.then(|| body::reparse_map(request).ok().flatten()).flatten();
         let context = RequestContext::new(request, None).with_body_map(reparsed.as_ref());

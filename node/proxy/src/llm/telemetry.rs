@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use octelium_actors::router::models::Target;
-use octelium_llm::{Endpoint, Protocol};
+use octelium_llm::{Endpoint, Protocol, model::Mode};
 use octelium_telemetry::{
     Recorder,
     metrics::{Descriptor, Instrument, Measurement, Output},
@@ -12,7 +12,7 @@ use octelium_telemetry::{
 };
 use opentelemetry_semantic_conventions::attribute::ERROR_TYPE;
 
-use super::{Call, meter::Meter};
+use super::{Call, caller_key, meter::Meter};
 use crate::{
     observe::telemetry::{Finished, identity},
     respond::Code,
@@ -120,7 +120,10 @@ pub(crate) fn measure(recorder: &Recorder, finished: &Finished<'_>, call: &Call)
     for (index, attempt) in meter.attempts.iter().enumerate() {
         let (target, has_failed) = (&attempt.candidate.target, attempt.cause.is_some());
         // Behind a wildcard, callers could make up any number of names that no provider knows.
-        let model = if attempt.status == Some(200) {
+        let is_known = target.has_one_model || attempt.candidate.provider.facts.mode != Mode::Unknown;
+        let is_admitted =
+            || target.health.admits_label(&attempt.candidate.model, caller_key(&finished.exchange.request));
+        let model = if attempt.status == Some(200) && (is_known || is_admitted()) {
             (*attempt.candidate.model).into()
         } else {
             target.model_for(&account.model.name)

@@ -64,9 +64,9 @@ async fn bare_names_are_decided_as_full_ones(gateway: &Gateway, mock: &Provider)
     let before = mock.calls();
     assert_eq!(gateway.ask(&chat("gpt-4o")).await.status, 403);
     assert_eq!(gateway.ask(&Format::Gemini.ask("gemini-2.5-pro")).await.status, 403);
-    assert_eq!(gateway.ask(&chat("gtp-4o")).await.status, 404);
     assert_eq!(gateway.ask(&chat("gpt-4o-mini").by(&gateway.bob)).await.status, 404, "two of his providers have it");
     assert_eq!(mock.calls(), before);
+    assert_eq!(gateway.ask(&chat("gtp-4o")).await.status, 404);
 }
 
 async fn tokens_are_decided_as_text(gateway: &Gateway, mock: &Provider) {

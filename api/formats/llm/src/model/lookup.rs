@@ -126,6 +126,14 @@ fn maker_of(model: &str) -> Option<&'static Site> {
     MAKERS.iter().find(|(starts, _)| starts.iter().any(|start| model.starts_with(&**start))).map(|(_, site)| site)
 }
 
+impl Site {
+    /// Whether the name is of a family that this provider makes and keeps to itself. Anybody may host `gpt-oss`.
+    pub fn makes(&self, model: &str) -> bool {
+        let maker = maker_of(model).and_then(|maker| maker.provider);
+        maker.is_some_and(|maker| self.is(&maker.name)) && !model.starts_with("gpt-oss")
+    }
+}
+
 /// Visits the entries of a name: loaded ones before built-in ones, and among those the most specific key first.
 fn for_entries<'t>(table: &'t Table, site: &Site, name: [&str; 2], key: &mut String, mut visit: impl FnMut(&'t Entry)) {
     let own = || site.provider.into_iter().flat_map(prefixes);

@@ -140,7 +140,10 @@ fn check_within(
     holder: &str,
 ) -> Result<(), Rejection> {
     let has_by_other_name = |model: &str| {
-        let mut covering = view.routes.all().filter(|it| it.llm.is_some() && covers_model(scope.models, it, model));
+        let mut covering = view.routes.all().filter(|route| {
+            let full_name = route.qualified_name(model, |_| true);
+            route.llm.is_some() && covers_model(scope.models, route, full_name.as_deref().unwrap_or(model))
+        });
         covering.any(|route| view.find("", &route.reference.name).is_ok())
     };
     let lists = [

@@ -70,7 +70,8 @@ impl Checker<'_> {
         let call = Rc::new(Call::new(protocol, Some(recognized.clone())));
         let mut exchange = self.exchange(&call, path, &sent);
         let reads = in_flight::reads(exchange.session(), route);
-        protocol::read_body(Some(proxy), &mut exchange, route, reads).await?;
+        let lister = crate::llm::normalize::Lister::Worker(crate::RouteContext { proxy, route, routes });
+        protocol::read_body(Some(proxy), lister, &mut exchange, route, reads).await?;
         let (models, admitted) = self.admit(&call, &mut exchange).await?;
         let cx = ModelContext { proxy, route, routes, call: &call, models: &models, recognized: &recognized };
         let plan = self.plan(cx, &exchange, &admitted).await?;

@@ -167,7 +167,7 @@ async fn plan(cx: RouteContext<'_>, call: &Rc<Call>, exchange: &mut Exchange) ->
     }
 
     let reads = in_flight::reads(exchange.session(), route);
-    protocol::read_body(Some(proxy), exchange, route, reads).await?;
+    protocol::read_body(Some(proxy), normalize::Lister::Worker(cx), exchange, route, reads).await?;
     if reads.marks {
         Box::pin(marks::catch_up(proxy, exchange)).await?;
     }
