@@ -295,6 +295,9 @@ pub mod get_status_response {
         /// Whether the cluster can still go back to 0.5.0 or an earlier release. Since level 21.
         #[prost(bool, tag = "10001")]
         pub has_way_back: bool,
+        /// The highest level that a change can use without an older node refusing it, and without ending the way back. Since level 29.
+        #[prost(uint32, tag = "10002")]
+        pub usable_level: u32,
     }
     impl ::prost::Name for Cluster {
         const NAME: &'static str = "Cluster";

@@ -338,8 +338,11 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Import(arguments) if arguments.migration().is_none() => {
             let current = Box::pin(names::current_service(&flags, arguments.updated_service())).await;
             let is_team = Box::pin(names::is_team(&flags, arguments.possible_team())).await;
-            let has_dialect = arguments.wants_dialect() && !Box::pin(migrate::is_old(&flags)).await;
-            return import::run(arguments, is_team, current.as_ref(), has_dialect);
+            let features = match arguments.is_of_litellm() {
+                true => Box::pin(migrate::features(&flags)).await,
+                false => import::Features::ALL,
+            };
+            return import::run(arguments, is_team, current.as_ref(), features);
         }
         Command::Mcp(arguments) if let Some(arguments) = arguments.serve() => return mcp::serve::run(arguments).await,
         Command::Check(arguments) if let Some(arguments) = arguments.ingress() => {

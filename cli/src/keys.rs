@@ -4,6 +4,7 @@ use octelium_api::{
     Kind, Object, compose,
     core::{ClusterConfig, Credential, credential::spec::Type},
     edition::Edition,
+    level::Level,
     user::GetStatusRequest,
 };
 
@@ -20,6 +21,15 @@ pub const WORDS: [&str; 4] = ["key", "keys", "apikey", "apikeys"];
 /// Whether the resource is a Credential of another type.
 pub fn is_other_credential(object: &Object) -> bool {
     matches!(object, Object::Credential(other) if other.spec.as_ref().is_none_or(|spec| spec.r#type() != Type::ApiKey))
+}
+
+/// The highest level that a default may use. It is 0 if the node is older, or the caller may not ask.
+pub(crate) async fn usable_level(cluster: &mut Cluster) -> anyhow::Result<Level> {
+    match Box::pin(cluster.user(async |user| user.get_status(GetStatusRequest {}).await)).await {
+        Ok(status) => Ok(Level(status.cluster.unwrap_or_default().usable_level)),
+        Err(error) if exit::of(&error) == Exit::Denied => Ok(Level::default()),
+        Err(error) => Err(error),
+    }
 }
 
 /// The cluster's edition, or the default for a caller who may not ask for it in any way.

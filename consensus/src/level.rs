@@ -105,6 +105,12 @@ impl Replica {
         self.state().level() >= level || self.members_below(level).iter().all(|member| member.id == self.node_id())
     }
 
+    /// The highest level that a default may use: no member refuses it, and it doesn't end the way back. It asks nobody.
+    pub fn usable_level(&self) -> Level {
+        let state = self.state();
+        if state.way_back().is_none() && self.knows_level(Level::CURRENT) { Level::CURRENT } else { state.level() }
+    }
+
     /// Whether a member is known to lack this level. It asks nobody, and records nothing.
     pub fn has_member_below(&self, level: Level) -> bool {
         let is_known = |member: &Member| self.inner.levels.lock().contains_key(&member.id);

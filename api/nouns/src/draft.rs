@@ -4,6 +4,7 @@ use octelium_api::{
     Kind, Object,
     core::{config, secret},
     edition::Edition,
+    level::Level,
     long_form::upstream,
     manifest,
     name::{self, Derived},
@@ -21,6 +22,8 @@ use crate::{Cause, Error, Field, Input, Noun, Outcome, Type, Warning, Write, all
 pub struct Context {
     /// A key's scope depends on it, and whether a rule admits anybody.
     pub edition: Edition,
+    /// The highest level that a default may use.
+    pub level: Level,
     /// The time from which spans count.
     pub now_unix: i64,
     /// Those of [`Draft::needs`] that exist, and that the author may read.
@@ -150,6 +153,8 @@ impl Draft {
                 self.input.set(field.name, vec![name]);
             } else if let Some(values) = input.values.get(field.name) {
                 self.input.set(field.name, field.normalized(values)?);
+            } else if self.is_new && field.default_since.is_some_and(|level| level <= self.context.level) {
+                self.input.set(field.name, vec!["true".to_owned()]);
             }
         }
         if !self.context.is_guided {

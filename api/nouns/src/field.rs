@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use octelium_api::{Kind, suggest::did_you_mean};
+use octelium_api::{Kind, level::Level, suggest::did_you_mean};
 use serde_json::{Value, json};
 
 use crate::{Draft, Error, json};
@@ -45,6 +45,8 @@ pub struct Field {
     pub is_rare: bool,
     /// Whether a form offers it only at creation.
     pub is_fixed: bool,
+    /// For a flag that a new one has unless it is turned off, the level that the cluster needs for that.
+    pub default_since: Option<Level>,
     /// The fields that can't be given with it.
     pub conflicts: &'static [&'static str],
     /// Where it is stored, from the root of the resource or of the Service's item.
@@ -102,6 +104,7 @@ impl Field {
             is_required: false,
             is_rare: false,
             is_fixed: false,
+            default_since: None,
             conflicts: &[],
             path: "",
             suffix: "",
@@ -145,6 +148,10 @@ impl Field {
 
     pub(crate) const fn fixed(self) -> Self {
         Self { is_fixed: true, ..self }
+    }
+
+    pub(crate) const fn on_by_default(self, since: Level) -> Self {
+        Self { default_since: Some(since), ..self }
     }
 
     pub(crate) const fn excludes(self, conflicts: &'static [&'static str]) -> Self {

@@ -1,6 +1,6 @@
 //! The entries of a Service's `llm.providers`, and the wildcards in `llm.models` that go with them.
 
-use octelium_api::{Kind, compose, llm::catalog, name, suggest::did_you_mean, team};
+use octelium_api::{Kind, compose, level::Level, llm::catalog, name, suggest::did_you_mean, team};
 use serde_json::{Value, json};
 
 use crate::{Cause, Draft, Error, Field, Noun, Part, Type, allow, field, json, model, server, service};
@@ -16,7 +16,7 @@ pub static PROVIDER: Noun = Noun {
     ..Noun::new("provider", "provider", Kind::Service, &[&FIELDS, &[crate::requirement::NOT_AFTER], &allow::OF_PART])
 };
 
-const FIELDS: [Field; 7] = [
+const FIELDS: [Field; 8] = [
     Field::new("type", "Provider", "TYPE", "Which provider it is. Default: its name, or `openai-compatible` for another name with a URL")
         .of(Type::Choice(types)).at("type").fixed().writes(write_type),
     Field::new("url", "URL", "URL", "The URL of a cloud account or of your own server").at("url"),
@@ -26,6 +26,8 @@ const FIELDS: [Field; 7] = [
         .at("llm.models").list().rare().reads(read_models).writes(write_models),
     Field::new("price", "Price", "INPUT/OUTPUT", "What its models cost, in US dollars for a million tokens, such as `0.25/2`. Default: the catalog's prices")
         .at("targets[0].price").rare().reads(|draft, _| Some(model::shown_price(&price(draft, &draft.name)))).writes(write_price),
+    Field::flag("estimate-prices", "Estimate unknown prices", "Charge its models without a price at an estimate, so that budgets in dollars don't refuse them. A new provider does unless this is false")
+        .at("estimatePrices").rare().on_by_default(Level::ESTIMATES).reads(read_estimates).writes(write_estimates),
     Field::flag("targets-only", "Only for named models", "Serve only the models that have it as a target or fallback")
         .at("targetsOnly").rare().excludes(&["model", "price", "allow-group", "allow-user", "allow-team", "allow-everyone"]),
     Field::flag("record-content", "Record prompts and answers", "Record the prompts and answers of all calls to its Service")
@@ -166,6 +168,20 @@ fn write_price(draft: &mut Draft, field: &Field, _: &[String]) -> Result<(), Err
     Ok(())
 }
 
+/// A provider inherits the setting of its Service.
+fn read_estimates(draft: &Draft, field: &Field) -> Option<Vec<String>> {
+    if service::estimates(draft) { Some(json::texts(&json!(true))) } else { field::read(draft, field) }
+}
+
+fn write_estimates(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    if values.is_empty() && service::estimates(draft) {
+        let name = field::short_service(draft.resource_name());
+        let error = field.invalid(format!("all providers of Service `{name}` estimate"));
+        return Err(error.advise(format!("run `octeliumctl set service {name} --estimate-prices=false`")));
+    }
+    field::write(draft, field, values)
+}
+
 fn finish(draft: &mut Draft) -> Result<(), Error> {
     if draft.input.has("targets-only") {
         remove_wildcards(draft);
@@ -218,7 +234,8 @@ pub fn add_for_targets(draft: &mut Draft, field: &Field, values: &[String]) -> R
             return Err(field.invalid(format!("the provider `{name}` exists already")).advise("leave the flag out"));
         }
 
-        let provider = json!({ "type": known.type_name(), "fromSecret": secret, "targetsOnly": true });
+        let mut provider = json!({ "type": known.type_name(), "fromSecret": secret, "targetsOnly": true });
+        json::put(&mut provider, "estimatePrices", json!(draft.context.level >= Level::ESTIMATES));
         draft.edit_list(&list(&draft.manifest), &mut |providers| providers.push(provider.clone()));
     }
     Ok(())

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::{
     Draft, Error, Field, Noun, Type, a2a, allow, egress, endpoints,
     field::{self, DESCRIPTION, POLICIES},
-    json, pricing, route, server, upstream_auth,
+    json, model, pricing, provider, route, server, upstream_auth,
 };
 
 const LONG_URL: &str = "spec.config.upstream.url";
@@ -92,7 +92,7 @@ const DESTINATION: [Field; 6] = [
     .writes(server::write_all),
 ];
 
-const OPTIONS: [Field; 7] = [
+const OPTIONS: [Field; 8] = [
     RATE_LIMIT.at("spec.rateLimit"),
     crate::requirement::MARKS,
     POLICIES,
@@ -117,6 +117,14 @@ const OPTIONS: [Field; 7] = [
         .rare()
         .reads(|draft, field| field::read(draft, field).filter(|_| is_http(draft)))
         .writes(write_public_docs),
+    Field::flag(
+        "estimate-prices",
+        "Estimate unknown prices",
+        "For a Service with models: charge those without a price at an estimate, so that budgets in dollars don't refuse them",
+    )
+    .rare()
+    .reads(|draft, _| serves_models(draft).then(|| json::texts(&json!(estimates(draft)))))
+    .writes(write_estimates),
     DESCRIPTION,
 ];
 
@@ -216,6 +224,34 @@ fn write_public_docs(draft: &mut Draft, field: &Field, values: &[String]) -> Res
         return Err(field.invalid("this needs an OpenAPI document"));
     }
     field::write(draft, field, values)
+}
+
+fn serves_models(draft: &Draft) -> bool {
+    draft.stored.as_deref().is_some_and(model::serves_models)
+}
+
+/// Whether all its providers and targets estimate the prices that are unknown.
+pub fn estimates(draft: &Draft) -> bool {
+    draft.at(&block_path(&draft.manifest, "llm"))["estimatePrices"] == true
+}
+
+fn write_estimates(draft: &mut Draft, field: &Field, values: &[String]) -> Result<(), Error> {
+    if !serves_models(draft) {
+        return Err(field.invalid("this needs a Service with models").advise("run `octeliumctl create provider`"));
+    }
+
+    // The block stays even if it is empty, since it may be what makes the Service serve models.
+    let path = block_path(&draft.manifest, "llm");
+    let mut block = draft.at(&path).clone();
+    json::put(&mut block, "estimatePrices", json!(!values.is_empty()));
+    draft.put(&path, block);
+
+    let own = draft.items(&provider::list(&draft.manifest)).iter().filter(|it| it["estimatePrices"] == true);
+    let names: Vec<_> = own.map(provider::name_of).collect();
+    if values.is_empty() && !names.is_empty() {
+        draft.warn(field.name, format!("these providers still estimate by their own setting: {}", names.join(", ")));
+    }
+    Ok(())
 }
 
 fn finish(draft: &mut Draft) -> Result<(), Error> {

@@ -104,7 +104,7 @@ fuzz_target!(|input: &str| {
 
 fn run(command: &Command, file: &str) -> Printed {
     input::STDIN.set(file.into());
-    if let Err(error) = commands::import::run(&command.arguments, None, None, true) {
+    if let Err(error) = commands::import::run(&command.arguments, None, None, commands::import::Features::ALL) {
         output::note(&format!("{error:#}"));
     }
     let printed = output::PRINTED.take();
@@ -126,8 +126,14 @@ fn plan(file: &str) {
 
     let command = Command::parse_from("import litellm --url http://litellm.invalid --master-key-file -".split(' '));
     let migration = command.arguments.migration().expect("it has a URL");
-    let destination =
-        Destination { domain: "example.com", now_unix: 0, service: None, resources: &[], known: Default::default() };
+    let destination = Destination {
+        domain: "example.com",
+        now_unix: 0,
+        level: Default::default(),
+        service: None,
+        resources: &[],
+        known: Default::default(),
+    };
     for command in migration.plan(&installation, &destination).unwrap_or_default().commands {
         assert!(!command.contains(['\n', '\r']), "{command}");
     }

@@ -45,8 +45,13 @@ impl Arguments {
         })
     }
 
+    /// Whether it reads LiteLLM's file, whose manifest depends on the cluster's [`Features`].
+    pub fn is_of_litellm(&self) -> bool {
+        matches!(&self.source, Source::Service(format) if matches!(**format, Format::Litellm { .. }))
+    }
+
     /// Whether the manifest would have `llm.dialect`, which nodes of 0.5.0 refuse.
-    pub fn wants_dialect(&self) -> bool {
+    fn wants_dialect(&self) -> bool {
         matches!(&self.source, Source::Service(format) if matches!(**format, Format::Litellm { no_dialect: false, .. }))
     }
 
@@ -137,6 +142,20 @@ fn parse_name(kind: Kind, text: &str) -> Result<String, &'static str> {
     name::violation(kind, text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
+/// What the cluster is new enough for.
+#[derive(Debug, Clone, Copy)]
+pub struct Features {
+    /// LiteLLM's dialect.
+    pub has_dialect: bool,
+    /// `estimatePrices`.
+    pub has_estimates: bool,
+}
+
+impl Features {
+    /// Those of a cluster of this version.
+    pub const ALL: Self = Self { has_dialect: true, has_estimates: true };
+}
+
 /// The result of a conversion.
 struct Imported {
     /// The Service's `spec`, without who may call it. `None` if nothing could be carried.
@@ -149,7 +168,6 @@ struct Imported {
 
 /// Prints the manifest to stdout, and the warnings and commands to stderr.
 /// `is_team`: the cluster's answer about [`Arguments::possible_team`], if there is one. `current`: its [`Arguments::updated_service`].
-/// `has_dialect`: [`Arguments::wants_dialect`], unless the cluster is too old.
 ///
 /// # Errors
 /// If a file can't be read, or gives no valid Service.
@@ -157,7 +175,7 @@ pub fn run(
     arguments: &Arguments,
     is_team: Option<bool>,
     current: Option<&Object>,
-    has_dialect: bool,
+    features: Features,
 ) -> anyhow::Result<()> {
     let format = match &arguments.source {
         Source::Service(format) => &**format,
@@ -180,7 +198,12 @@ pub fn run(
     let stem = &if keeps_dot { name.clone() } else { name::Derived::new(name).with("") };
     let ((before, Imported { spec, secrets, warnings, notes }), subject) = match format {
         Format::Litellm { .. } => {
-            ((String::new(), litellm::import(file, stem, has_dialect)?), "`model_list` with a model")
+            let mut imported = litellm::import(file, stem, arguments.wants_dialect() && features.has_dialect)?;
+            let is_new = service::updated(current).is_none();
+            if let Some(spec) = imported.spec.as_mut().filter(|_| is_new && features.has_estimates) {
+                spec["config"]["llm"]["estimatePrices"] = true.into();
+            }
+            ((String::new(), imported), "`model_list` with a model")
         }
         Format::Mcp { bridge, .. } => ((String::new(), mcp::import(file, stem, bridge)?), "server"),
         Format::Openapi { config_only: true, .. } => return openapi::print_config(file, stem),

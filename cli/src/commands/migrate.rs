@@ -13,9 +13,10 @@ use anyhow::{Context, Result};
 use octelium_api::{
     Kind, Object,
     control::{ImportKeysRequest, ImportKeysResponse, ImportedKey, ImportedKeyResult, imported_key_result::State},
+    level::Level,
     meta::CommonListOptions,
     name, text,
-    user::GetStatusRequest,
+    user::{GetStatusRequest, get_status_response},
 };
 use prost_types::Timestamp;
 
@@ -70,16 +71,24 @@ pub(crate) async fn run(cluster: &mut Cluster, migration: &Migration<'_>) -> Res
     Ok(())
 }
 
-/// Whether the cluster says soon that it runs 0.5.0, or can still go back to it. No Session is started for that.
-pub(crate) async fn is_old(flags: &ClusterFlags) -> bool {
-    let Ok(mut cluster) = Settings::resolve(flags).and_then(Cluster::new) else { return false };
+/// What a printed manifest may use. That is everything, unless the cluster says soon that it is older, or can still go back.
+pub(crate) async fn features(flags: &ClusterFlags) -> import::Features {
+    let Some(cluster) = Box::pin(status(flags)).await else { return import::Features::ALL };
+    import::Features {
+        // Nodes without editions send 0.
+        has_dialect: cluster.edition > 0 && !cluster.has_way_back,
+        has_estimates: Level(cluster.usable_level) >= Level::ESTIMATES,
+    }
+}
+
+/// No Session is started for this.
+async fn status(flags: &ClusterFlags) -> Option<get_status_response::Cluster> {
+    let mut cluster = Settings::resolve(flags).and_then(Cluster::new).ok()?;
     if !cluster.settle_for_what_is_here().unwrap_or(false) {
-        return false;
+        return None;
     }
     let lookup = Box::pin(cluster.user(async |user| user.get_status(GetStatusRequest {}).await));
-    let Ok(Ok(status)) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await else { return false };
-    // Nodes without editions send 0.
-    status.cluster.is_some_and(|cluster| cluster.edition == 0 || cluster.has_way_back)
+    tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()?.ok()?.cluster
 }
 
 async fn plan(cluster: &mut Cluster, migration: &Migration<'_>, stages: &mut Stages) -> Result<Outcome> {
@@ -99,9 +108,11 @@ async fn plan(cluster: &mut Cluster, migration: &Migration<'_>, stages: &mut Sta
     let service = change::editable(cluster, Kind::Service, &name::canonical_service(migration.name)).await?;
     let resources = resources(cluster).await?;
 
+    let level = Box::pin(crate::keys::usable_level(cluster)).await?;
+
     let now_unix = Timestamp::from(SystemTime::now()).seconds;
-    migration
-        .plan(&installation, &Destination { domain: cluster.domain(), now_unix, service, resources: &resources, known })
+    let destination = Destination { domain: cluster.domain(), now_unix, level, service, resources: &resources, known };
+    migration.plan(&installation, &destination)
 }
 
 /// All resources of the [`KINDS`].

@@ -19,8 +19,8 @@ spec:
         - {config: openai, model: gpt-5}
       # Without `targetsOnly`, callers could also ask for any model as `openai/NAME` or `anthropic/NAME`.
       providers:
-      - {type: OPENAI, fromSecret: openai-key, targetsOnly: true}
-      - {type: ANTHROPIC, fromSecret: anthropic-key, targetsOnly: true}
+      - {type: OPENAI, fromSecret: openai-key, targetsOnly: true, estimatePrices: true}
+      - {type: ANTHROPIC, fromSecret: anthropic-key, targetsOnly: true, estimatePrices: true}
 ---
 kind: Policy
 metadata: {name: models}

@@ -313,6 +313,11 @@ impl Control {
         (now.confirmed().unix_nanos() / 1_000_000, now.unix_nanos().max(now.counted().unix_nanos()) / 1_000_000)
     }
 
+    /// The highest level that a default may use.
+    pub fn usable_level(&self) -> octelium_api::level::Level {
+        self.inner.store.replica.usable_level()
+    }
+
     /// Where the cluster is reached from outside, without a slash at the end.
     pub fn public_url(&self) -> &str {
         &self.inner.public_url

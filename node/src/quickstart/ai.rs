@@ -114,7 +114,7 @@ pub(crate) async fn start(node: &Node, config: &Config, home: &Path, url: Option
 
     let (accounts, mut objects) = take_keys(node, &mut memory, &base, &mut notes);
     memory.local = local::find(&client, url, memory.local.take(), &mut notes).await;
-    let text = manifest::text(&accounts, memory.local.as_ref(), &memory.manifest);
+    let text = manifest::text(&accounts, memory.local.as_ref(), &memory.manifest, node.control.usable_level());
     let is_edited = fs::read_to_string(&manifest_file).is_ok_and(|saved| saved != memory.manifest);
     let is_untouched = memory.is_untouched(node, Kind::Service, SERVICE);
     let applies = is_untouched && !is_edited;

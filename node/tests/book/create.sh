@@ -58,6 +58,7 @@ octeliumctl delete service second
 ## A key for one model
 says 3 'did you mean `fast`' create key ci --model fsat --expire-in 1d
 says 1 'pass `--group eng`' create key ci --model private --expire-in 1d
+octeliumctl set provider up --estimate-prices=false
 says 1 'no price for up/unknown' create key ci --model up/unknown --budget 1/day --expire-in 1d
 says 1 'no Policy' create key ci --model fast --policy none --budget 1/day --expire-in 1d
 says 6 '--user ann' create key ann --model fast --expire-in 1d

@@ -146,7 +146,7 @@ async fn providers_are_found_with_their_urls_and_kept() {
     let second = Gateway::start(&data, &[], &[]).await;
     second.says("groq/*");
     for entry in [
-        "{type: GROQ, fromSecret: groq-key}",
+        "{type: GROQ, fromSecret: groq-key, estimatePrices: true}",
         r#"AZURE, url: "https://acme.openai.azure.com""#,
         r#"BEDROCK, url: "https://bedrock-runtime.eu-west-1.amazonaws.com""#,
         r#"VERTEX, url: "https://aiplatform.googleapis.com/v1/projects/acme/locations/global""#,

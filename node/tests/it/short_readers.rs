@@ -146,6 +146,27 @@ async fn neither_an_update_nor_an_older_cli_drops_a_price_a_limit_or_a_unit() {
 }
 
 #[tokio::test]
+async fn a_cli_of_the_level_before_drops_no_estimates_but_removes_what_it_knows() {
+    let cluster = Cluster::start().await;
+    let ai = |llm: Value| {
+        let config = json!({ "upstream": { "url": URL }, "llm": llm });
+        resource("Service", "ai", json!({ "mode": "LLM", "config": config }))
+    };
+    let apply = async |document: Value| {
+        let changes = read(&document.to_string()).unwrap();
+        let mut request = tonic::Request::new(ApplyRequest { changes, ..Default::default() });
+        request.metadata_mut().insert(level::OF_CLIENT, 28.into());
+        cluster.api.control().apply(request).await
+    };
+    cluster.api.apply(&[ai(json!({ "estimatePrices": true }))]).await;
+    let refusal = apply(ai(json!({}))).await.unwrap_err();
+    assert!(refusal.message().contains("estimatePrices: would be removed"), "{refusal:?}");
+
+    cluster.api.apply(&[service("web", json!({ "upstream": URL, "metering": {} }))]).await;
+    apply(service("web", json!({ "upstream": URL }))).await.unwrap();
+}
+
+#[tokio::test]
 async fn the_portal_pages_and_searches_many_services() {
     let office = Office::start().await;
     let spec = json!({ "upstream": URL, "allow": { "users": ["alice"] } });

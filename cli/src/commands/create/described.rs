@@ -225,11 +225,14 @@ async fn plan(
     input: &mut Input,
 ) -> anyhow::Result<Outcome> {
     let Arguments { noun, name, .. } = arguments;
-    let empty = match noun.is_part() {
+    let mut empty = match noun.is_part() {
         true => Draft::new_part(noun, resource, part::service(cluster, resource).await?.as_ref(), name)
             .map_err(fields::error)?,
         false => Draft::new(noun, resource),
     };
+    if matches!(noun.name, "provider" | "model") {
+        empty.context.level = Box::pin(crate::keys::usable_level(cluster)).await?;
+    }
 
     loop {
         let mut draft = empty.clone();

@@ -109,7 +109,7 @@ impl Given {
         let mut given = Self::of(noun, matches);
         for field in noun.fields() {
             let values = given.input.list(field.name);
-            let is_off = matches!(field.r#type, Type::Flag) && values == ["false"];
+            let is_off = matches!(field.r#type, Type::Flag) && values == ["false"] && field.default_since.is_none();
             if is_off || (MAY_BE_EMPTY.contains(&field.name) && values == [""]) {
                 given.input.take(field.name);
             }

@@ -147,6 +147,10 @@ pub(super) fn replace_configs(spec: &mut Value, mut imported: Value) -> anyhow::
             missing => *missing = json!([policy]),
         }
     }
+    // No file has this setting.
+    if spec["config"]["llm"]["estimatePrices"] == true {
+        imported["config"]["llm"]["estimatePrices"] = json!(true);
+    }
     for field in ["config", "dynamicConfig"] {
         spec[field] = imported[field].take();
     }

@@ -40,7 +40,8 @@ const CASES: &[(&str, &str, &str)] = &[
     (
         "provider",
         "type=vllm",
-        "type=ollama url=http://b secret=key model=llama-* price=1/2 targets-only=true record-content=true not-after=a,b",
+        "type=ollama url=http://b secret=key model=llama-* price=1/2 targets-only=true record-content=true not-after=a,b \
+      estimate-prices=true",
     ),
     ("model", "target=vllm/a", "target=vllm/a,vllm/b fallback=vllm/c,vllm/d price=0.25/2"),
     (
@@ -166,6 +167,8 @@ fn set_takes_what_create_takes() {
 fn every_field_is_set_read_and_removed() {
     // These have no value to read back.
     let mut tested = vec![("key", "expire-in"), ("credential", "expire-in"), ("model", "secret")];
+    // No Service with models is made from this noun.
+    tested.push(("service", "estimate-prices"));
     for (name, least, more) in CASES {
         let noun = Noun::named(name).unwrap();
         let holder = match *name {
@@ -205,6 +208,41 @@ fn every_field_is_set_read_and_removed() {
         noun.fields()
             .for_each(|field| assert!(tested.contains(&(noun.name, field.name)), "{} {}", noun.name, field.name));
     }
+}
+
+#[test]
+fn a_new_provider_estimates_unless_it_is_told_not_to_or_the_cluster_is_older() {
+    use octelium_api::level::Level;
+
+    for (level, words, expected) in [
+        (Level::ESTIMATES, "type=vllm", json!(true)),
+        (Level::ESTIMATES, "type=vllm estimate-prices=false", json!(null)),
+        (Level::METERING, "type=vllm", json!(null)),
+        (Level::METERING, "type=vllm estimate-prices=true", json!(true)),
+    ] {
+        let mut draft = Draft::new_part(&octelium_nouns::PROVIDER, "it", None, "it").unwrap();
+        draft.context.level = level;
+        let written = manifest::to_json(draft.write(&input(words)).unwrap().own());
+        assert_eq!(written["spec"]["config"]["llm"]["providers"][0]["estimatePrices"], expected, "{level} {words}");
+    }
+}
+
+#[test]
+fn a_service_estimates_for_all_its_providers() {
+    let noun = &octelium_nouns::SERVICE;
+    let change = |all: &[Object], words| open(noun, all).write(&input(words));
+    let upstream = json!({ "url": "http://a" });
+    let long = [service(json!({ "mode": "HTTP", "config": { "upstream": upstream, "http": { "llm": {} } } }))];
+    let estimating = stored(&long, change(&long, "estimate-prices=true"));
+    assert_eq!(manifest::to_json(&estimating[0])["spec"]["config"]["http"]["llm"], json!({ "estimatePrices": true }));
+    let restored = stored(&estimating, change(&estimating, "estimate-prices=false"));
+    assert_eq!(manifest::to_json(&restored[0])["spec"], manifest::to_json(&long[0])["spec"]);
+    assert!(change(&[service(json!({ "upstream": "http://a" }))], "estimate-prices=true").is_err());
+
+    let llm = json!({ "estimatePrices": true, "providers": [{ "type": "VLLM" }] });
+    let short = service(json!({ "allow": {}, "config": { "llm": llm } }));
+    let provider = Draft::open_part(&octelium_nouns::PROVIDER, &short, "vllm").unwrap();
+    assert!(provider.write(&input("estimate-prices=false")).unwrap_err().advice.contains("set service it"));
 }
 
 #[test]

@@ -141,6 +141,7 @@ serve!(impl MainService for UserApi {
                 edition: edition(&view.state).number(),
                 // Clients then write the forms of 0.5.0, which a cluster of a later release doesn't need.
                 has_way_back: view.state.way_back_ended_by(Level::SCOPES).is_some(),
+                usable_level: self.0.store.replica.usable_level().0,
             }),
             user: Some(of_status::User {
                 metadata: Some(metadata(&user.object)),

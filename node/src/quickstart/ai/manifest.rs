@@ -1,5 +1,7 @@
 //! The manifest of the AI gateway, written for its user to read and change.
 
+use octelium_api::level::Level;
+
 use super::{
     AGENT,
     local::Local,
@@ -24,8 +26,8 @@ const PLUGIN: &str = r#"      plugins:
         tokenRateLimit: {budget: "5", calendar: {every: DAY}, key: {eval: '"everybody"'}}
 "#;
 
-/// The manifest for these providers, to follow the `earlier` one. It has no Secret.
-pub fn text(accounts: &[Account], local: Option<&Local>, earlier: &str) -> String {
+/// The manifest for these providers, to follow the `earlier` one. It has no Secret, and no default above `level`.
+pub fn text(accounts: &[Account], local: Option<&Local>, earlier: &str, level: Level) -> String {
     let (budget, plugin) = if earlier.contains(PLUGIN) { ("", PLUGIN) } else { (BUDGET, "") };
     let mut models = format!(
         "      # It repeats what you say. Its price, in US dollars for a million tokens, is made up.\n{}",
@@ -38,8 +40,11 @@ pub fn text(accounts: &[Account], local: Option<&Local>, earlier: &str) -> Strin
     }
     for account @ Account { provider, url } in accounts {
         let url = url.as_ref().map(|url| format!(", url: {url:?}")).unwrap_or_default();
-        providers +=
-            &format!("      - {{type: {}{url}, fromSecret: {}}}\n", provider.type_name(), secret_name(provider));
+        let secret = secret_name(provider);
+        // A provider that an earlier release has added keeps refusing models without a price.
+        let estimates = level >= Level::ESTIMATES && !earlier.contains(&format!("fromSecret: {secret}}}"));
+        let setting = if estimates { ", estimatePrices: true" } else { "" };
+        providers += &format!("      - {{type: {}{url}, fromSecret: {secret}{setting}}}\n", provider.type_name());
         for model in account.short_names() {
             models += &format!("      - {{name: \"{model}\", targets: [{{config: {}}}]}}\n", provider.name);
         }
@@ -118,9 +123,21 @@ mod tests {
     #[test]
     fn the_budget_keeps_the_form_that_has_its_count() {
         for (earlier, absent) in [(BUDGET, PLUGIN), (PLUGIN, BUDGET)] {
-            let text = text(&[], None, earlier);
+            let text = text(&[], None, earlier, Level::CURRENT);
             assert!(text.contains(earlier) && !text.contains(absent));
             crate::quickstart::parse("ai.yaml", &text).unwrap();
         }
+    }
+
+    #[test]
+    fn only_new_providers_estimate() {
+        let account =
+            |name| Account { provider: octelium_api::llm::catalog::Provider::named(name).unwrap(), url: None };
+        let earlier = text(&[account("openai")], None, "", Level::METERING);
+        let later = text(&[account("openai"), account("groq")], None, &earlier, Level::ESTIMATES);
+
+        let estimating: Vec<_> = later.lines().filter(|line| line.contains("estimatePrices")).collect();
+        assert!(matches!(estimating[..], [line] if line.contains("GROQ")), "{later}");
+        assert_eq!(text(&[account("openai"), account("groq")], None, &later, Level::ESTIMATES), later);
     }
 }

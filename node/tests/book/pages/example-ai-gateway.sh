@@ -10,4 +10,4 @@ is_caught teams.yaml 's/models: \[fast\]/models: [fast, smart]/'
 is_caught teams.yaml 's/models: \[fast, smart\]/models: [fast]/'
 # after: octeliumctl apply
 # A mock plays the providers.
-sed 's|targetsOnly: true}|targetsOnly: true, url: "http://127.0.0.1:8001"}|' manifests/models.yaml | octeliumctl apply -
+sed 's|targetsOnly: true,|& url: "http://127.0.0.1:8001",|' manifests/models.yaml | octeliumctl apply -

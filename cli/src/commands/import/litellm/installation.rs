@@ -100,6 +100,8 @@ pub struct Migration<'a> {
 pub struct Destination<'a> {
     pub domain: &'a str,
     pub now_unix: i64,
+    /// The highest level that a default may use.
+    pub level: octelium_api::level::Level,
     pub service: Option<Object>,
     /// All resources of the [`KINDS`].
     pub resources: &'a [Object],

@@ -27,13 +27,15 @@ type Counts = BTreeMap<String, usize>;
 pub(super) fn violation(actor: &Actor, mode: Mode, before: &Object, draft: &Draft) -> Option<Violation> {
     let advice = match mode {
         Mode::Update => ADVICE,
-        Mode::Apply if is_from_cli_before(Level::METERING, actor) => "upgrade `octeliumctl`",
+        Mode::Apply if is_from_cli_before(Level::ESTIMATES, actor) => "upgrade `octeliumctl`",
         Mode::Apply | Mode::Create => return None,
     };
     let refuse = |path: &str, fault: &str| {
         Violation::coded(Code::FailedPrecondition, draft.path_of(path), format!("{fault}; {advice}"))
     };
-    if let Some(path) = removed(&metering(before), &metering(&draft.object)) {
+    let knows_metering = mode == Mode::Apply && !is_from_cli_before(Level::METERING, actor);
+    let unknown = if knows_metering { Level::ESTIMATES } else { Level::METERING };
+    if let Some(path) = removed(&since(unknown, before), &since(unknown, &draft.object)) {
         return Some(refuse(path, REMOVED));
     }
     if mode == Mode::Apply && !is_from_cli_before(Level::SELECTORS, actor) {
@@ -87,10 +89,10 @@ fn count(counts: &mut Counts, path: &str) {
     *counts.entry(path.replace(|sign: char| sign.is_ascii_digit(), "")).or_default() += 1;
 }
 
-/// Those of the fields that came with [`Level::METERING`] or later.
-fn metering(object: &Object) -> Counts {
+/// Those of the fields that came with this level or a later one.
+fn since(level: Level, object: &Object) -> Counts {
     let mut counts = Counts::new();
-    level::SCHEMA.fields_since(Level::METERING, object).iter().for_each(|path| count(&mut counts, path));
+    level::SCHEMA.fields_since(level, object).iter().for_each(|path| count(&mut counts, path));
     counts
 }
 

@@ -51,6 +51,11 @@ impl Logins {
         edition(&self.0.store.state())
     }
 
+    /// The highest level that a form's defaults may use.
+    pub fn usable_level(&self) -> Level {
+        self.0.store.replica.usable_level()
+    }
+
     /// How long a personal key lasts; `None` if people can't make any.
     pub fn personal_key_life(&self) -> Option<Duration> {
         life(&self.0.store.state())

@@ -131,6 +131,7 @@ impl<'s> Described<'s> {
 /// Tells a draft and its form of each other.
 pub fn prepare(form: &mut Form<'_>, noun: &'static Noun, draft: &mut Draft) {
     draft.context.edition = form.console.logins.edition();
+    draft.context.level = form.console.logins.usable_level();
     draft.context.now_unix = form.in_days("0").seconds;
     form.noun = Some(noun);
 }

@@ -47,6 +47,8 @@ pub(crate) async fn answer(console: &Console) -> Outcome {
     let kind = form.add(Field::select("type", "Provider", catalog::providers().iter().map(|it| (&it.name, title(it)))));
     let mut guided = Guided::new(&PROVIDER);
     guided.name_field = "prefix";
+    // A new provider estimates, so an empty box would mislead. The form that changes it has one.
+    guided.omit(&["estimate-prices"]);
     guided.set("type", "type", [&kind]);
     let hint = "It is stored as a Secret, and never shown again. A server of your own may need none.";
     guided.ask(&mut form, "secret", Field::new(Control::Secret, "key", "API key").conditional().hint(hint));

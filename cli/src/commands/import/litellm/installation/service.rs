@@ -1,7 +1,7 @@
 //! The Service that answers in LiteLLM's place.
 
 use anyhow::{Result, ensure};
-use octelium_api::{Kind, manifest, name, portable};
+use octelium_api::{Kind, level::Level, manifest, name, portable};
 use serde_json::{Value, json};
 
 use super::{
@@ -26,6 +26,9 @@ pub fn merge(
     let sources: Vec<_> = file.map(|_| "file").into_iter().chain(options.url.as_ref().map(|_| "url")).collect();
     let Some(old) = &destination.service else {
         new["isPublic"] = json!(true);
+        if destination.level >= Level::ESTIMATES {
+            new["config"]["llm"]["estimatePrices"] = json!(true);
+        }
         let annotations = json!({IMPORTED: imported, SOURCES: sources.join("-")});
         return Ok(json!({"metadata": {"name": name, "annotations": annotations}, "spec": new}));
     };
@@ -61,7 +64,7 @@ pub fn merge(
     let rates = Rates::take_from(&mut spec["config"]["llm"]);
     if !is_edited {
         // Each `allow` in it is that of an earlier import.
-        spec["config"] = Value::Null;
+        spec["config"] = json!({"llm": {"estimatePrices": spec["config"]["llm"]["estimatePrices"]}});
     }
     replace_configs(spec, new)?;
     rates.put_into(&mut spec["config"]["llm"]);
@@ -71,10 +74,11 @@ pub fn merge(
     Ok(document)
 }
 
-/// That of its configurations, without the limits of keys.
+/// That of its configurations, without the limits of keys and the setting for estimates.
 fn fingerprint(spec: &Value) -> Result<String> {
     let mut configs = json!({"config": spec["config"], "dynamicConfig": spec["dynamicConfig"]});
     Rates::take_from(&mut configs["config"]["llm"]);
+    configs["config"]["llm"]["estimatePrices"] = Value::Null;
     Ok(stored::fingerprint(&stored::read(Kind::Service, json!({"metadata": {"name": "litellm"}, "spec": configs}))?))
 }
 
