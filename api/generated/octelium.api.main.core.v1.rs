@@ -6830,10 +6830,11 @@ pub mod service {
                     /// For a million tokens of output, reasoning included. Default: 0.
                     #[prost(string, tag = "2")]
                     pub output: ::prost::alloc::string::String,
-                    /// For a million tokens that are read from the provider's cache. Default: as `input`.
+                    /// For a million tokens that are read from the provider's cache. Default: `input` in the proportion of the model's listed
+                    /// price, or of its family's.
                     #[prost(string, tag = "3")]
                     pub cache_read: ::prost::alloc::string::String,
-                    /// For a million tokens that are written to it. Default: as `input`.
+                    /// For a million tokens that are written to it. Default: likewise.
                     #[prost(string, tag = "4")]
                     pub cache_write: ::prost::alloc::string::String,
                     /// For each request. Default: the model's listed fee.
@@ -15690,7 +15691,7 @@ pub mod access_log {
                         Complete = 1,
                         /// The response broke off; the rest is estimated.
                         Partial = 2,
-                        /// The response was complete and had no usage: these are the tokens that were reserved.
+                        /// The response was complete, but its usage or a part of its price is an estimate.
                         Estimated = 10000,
                     }
                     impl State {

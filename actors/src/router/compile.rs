@@ -607,6 +607,7 @@ pub(super) fn effective(
             .and_then(|http| http.llm.as_ref()?.forward_headers.as_ref())
             .map(|list| Box::new(octelium_api::forward_headers::names(list).collect())),
         is_from_caller: http.and_then(|http| http.llm.as_ref()).is_some_and(|llm| llm.from_caller),
+        estimates_prices: http.and_then(|http| http.llm.as_ref()).is_some_and(|llm| llm.estimate_prices),
         not_after: config.not_after.clone().into(),
         mirrors: subrequests::mirrors(config),
         awaits_container: container::of_upstream(config).is_some(),

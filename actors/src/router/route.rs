@@ -296,6 +296,8 @@ pub struct EffectiveConfig {
     pub forward_headers: Option<Box<super::forward_headers::HeaderNames>>,
     /// Whether it gets the caller's own credential as a provider of models.
     pub is_from_caller: bool,
+    /// Whether its models without a price are charged at an estimate.
+    pub estimates_prices: bool,
     /// Its upstream gets nothing from a caller who has one of these marks.
     pub not_after: Box<[String]>,
     /// Those that get copies of its requests.

@@ -57,6 +57,8 @@ fn parts(config: &Config, outer: &Config, own: Option<&Header>) -> Config {
         [config, outer].into_iter().find_map(|one| http_of(one)?.llm.as_ref()?.forward_headers.clone());
     let translation = llm.as_ref().and_then(|llm| llm.translation);
     let from_caller = llm.as_ref().is_some_and(|llm| llm.from_caller);
+    let estimate_prices =
+        [config, outer].into_iter().filter_map(|one| http_of(one)?.llm.as_ref()).any(|llm| llm.estimate_prices);
     let http = Http {
         timeouts,
         auth: auth.clone().filter(|_| !from_caller),
@@ -64,8 +66,8 @@ fn parts(config: &Config, outer: &Config, own: Option<&Header>) -> Config {
         retry: retry.clone(),
         header,
         is_upstream_http2: *is_upstream_http2,
-        llm: (llm.is_some() || forward_headers.is_some())
-            .then(|| Box::new(Llm { translation, forward_headers, from_caller, ..Llm::default() })),
+        llm: (llm.is_some() || forward_headers.is_some() || estimate_prices)
+            .then(|| Box::new(Llm { translation, forward_headers, from_caller, estimate_prices, ..Llm::default() })),
         ..Http::default()
     };
     Config {

@@ -3,6 +3,7 @@
 mod billing;
 mod dialect;
 mod dollars;
+mod unknown;
 
 use std::sync::LazyLock;
 
@@ -11,6 +12,7 @@ use serde::Deserialize;
 pub use self::billing::Billing;
 pub use self::dialect::{Dialect, EffortForm, Feature, ReasoningForm};
 pub use self::dollars::{dollars, write_dollars};
+pub use self::unknown::{Classified, Estimates, classified, estimates};
 
 /// The models in LiteLLM's format, one on each line.
 pub static MODELS: &str = include_str!("../models/models.json");

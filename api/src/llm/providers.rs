@@ -92,6 +92,7 @@ pub(crate) fn expand(config: &mut Config) -> Vec<Config> {
                     translation: Some(translation),
                     forward_headers,
                     from_caller: provider.from_caller,
+                    estimate_prices: provider.estimate_prices || block.estimate_prices,
                     ..Llm::default()
                 })),
                 ..Http::default()

@@ -88,6 +88,8 @@ const MODEL: HeaderName = HeaderName::from_static("x-octelium-model");
 const ATTEMPTS: HeaderName = HeaderName::from_static("x-octelium-attempts");
 /// What a response that isn't streamed has cost, in US dollars.
 const COST: HeaderName = HeaderName::from_static("x-octelium-cost");
+/// Marks that cost, or a count of tokens, as the gateway's own estimate.
+const ESTIMATED: HeaderName = HeaderName::from_static("x-octelium-estimated");
 
 /// The parameters that a translation left out.
 const DROPPED: HeaderName = HeaderName::from_static("x-octelium-dropped");
@@ -396,6 +398,9 @@ pub(crate) fn respond(
         let cost = if matches!(report.cache, Some((_, cache::Outcome::Hit))) { Some(0) } else { meter.cost };
         if let Some(cost) = cost.filter(|_| !report.is_relayed) {
             headers.append_with(&COST, |value| price::write_dollars(value, cost));
+            if meter.state.is_some_and(|state| state != meter::State::Complete) {
+                headers.append_own(&ESTIMATED, "true");
+            }
             if call.dialect.is_some() {
                 headers.append_with(&dialect::response::COST, |value| price::write_dollars(value, cost));
             }

@@ -82,20 +82,31 @@ impl ClusterTargets {
         Self(all)
     }
 
+    /// Those at the server of a lent target.
+    fn beside(&self, lent: &Target) -> impl Iterator<Item = &ClusterTarget> {
+        let all = lent.config.upstream.as_ref().and_then(|upstream| self.0.get(upstream.authority.as_bytes()));
+        all.into_iter().flatten()
+    }
+
     fn describe(&self, lent: &Target, model: &str) -> Option<Description> {
-        self.0.get(lent.config.upstream.as_ref()?.authority.as_bytes())?.iter().find_map(|it| it.describe(model))
+        self.beside(lent).find_map(|it| it.describe(model))
     }
 }
 
 impl ClusterTarget {
-    /// `None` unless it serves the provider's model of this name, and has a price for it.
-    fn describe(&self, name: &str) -> Option<Description> {
-        let Self { route, model, target } = self;
-        let serves = match matches!(target.model, ModelName::Fixed(_)) || model.prefix().is_none() {
+    /// Whether it serves the provider's model of this name.
+    fn serves(&self, name: &str) -> bool {
+        let Self { model, target, .. } = self;
+        match matches!(target.model, ModelName::Fixed(_)) || model.prefix().is_none() {
             true => target.model_for(&model.name) == name,
             false => target.asked_for(model, name).is_some(),
-        };
-        let Description { price, facts } = target.look_up(name, &route.llm.as_ref().filter(|_| serves)?.prices);
+        }
+    }
+
+    /// `None` unless it serves that model, and has a price for it.
+    fn describe(&self, name: &str) -> Option<Description> {
+        let service = self.route.llm.as_ref().filter(|_| self.serves(name))?;
+        let Description { price, facts } = self.target.look_up(name, &service.prices);
         let (price, source) = price?;
         // Readers would take `Config` for the team's own.
         let source = if matches!(source, Source::Config) { Source::Written } else { source };
@@ -128,6 +139,13 @@ impl Target {
             }
         }
         self.look_up(model, prices)
+    }
+
+    /// Whether it has a lent Secret, and the cluster's own target for this model has `estimatePrices`.
+    pub fn lender_estimates(&self, model: &str, prices: &Prices) -> bool {
+        let targets = prices.cluster_targets.get().filter(|_| self.funding == Funding::Lent);
+        let estimates = |own: &ClusterTarget| own.target.config.estimates_prices && own.serves(model);
+        targets.is_some_and(|targets| targets.load().beside(self).any(estimates))
     }
 
     /// What the cluster pays for a model with the Secret that it has lent to this target, if it knows.

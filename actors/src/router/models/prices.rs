@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use octelium_api::{core::service::spec::config::llm, validate::Violation};
 use octelium_llm::{
     Media, Usage,
-    model::{Description, Facts, Mode, Site, Source, Tables},
-    price::{self, Kind, Options, Price},
+    model::{Description, Estimate, Facts, Mode, Site, Source, Tables},
+    price::{self, Kind, Options, Price, Purpose},
 };
 
 use super::{Funding, LlmService, ModelRoute, Target, TokenLimit, tables::Prices};
@@ -44,7 +44,11 @@ impl Target {
             return Description { price: Some((Arc::new(price), Source::Written)), facts: found.facts };
         }
         let Some(written) = &self.written_price else { return found };
-        let price = found.price.map_or_else(|| written.clone(), |(listed, _)| Arc::new(written.over(&listed)));
+        let price = match (found.price, prices.tables()) {
+            (Some((listed, _)), _) => Arc::new(written.over(&listed)),
+            (None, Ok(tables)) => tables.complete(&self.site, self.base_model.as_deref().unwrap_or(model), written),
+            (None, Err(_)) => written.clone(),
+        };
         Description { price: Some((price, Source::Written)), facts: found.facts }
     }
 
@@ -66,13 +70,26 @@ impl Target {
         (price.is_by_unit() && !is_overruled).then_some(price)
     }
 
-    /// The price of a model that a response names, which `baseModel` and `price` don't stand for.
-    pub fn price_of_other(&self, model: &str, service: &LlmService) -> Option<Arc<Price>> {
-        if self.base_model.is_none() && self.written_price.is_none() {
-            return self.describe(model, Some(service)).0;
+    /// The price of a model that a response names, which `baseModel` and `price` don't stand for. Without one, it is an estimate.
+    pub fn price_of_other(&self, model: &str, purpose: Purpose, service: &LlmService) -> Option<Arc<Price>> {
+        let prices = &service.prices;
+        let listed = if self.base_model.is_none() && self.written_price.is_none() {
+            self.describe(model, Some(service)).0
+        } else {
+            let found = self.cluster_price(model, prices).unwrap_or_else(|| describe(&self.site, model, None, prices));
+            found.price.map(|(price, _)| price)
+        };
+        listed.or_else(|| Some(prices.tables().ok()?.estimate(&self.site, model, purpose).price))
+    }
+
+    /// What stands in for the missing price of `model`; `None` unless the target or the lender of its Secret has `estimatePrices`.
+    pub fn estimate<'a>(&self, model: &str, purpose: Purpose, prices: &'a Prices) -> Option<Estimate<'a>> {
+        if !self.config.estimates_prices && !self.lender_estimates(model, prices) {
+            return None;
         }
-        let of_cluster = self.cluster_price(model, &service.prices);
-        Some(of_cluster.unwrap_or_else(|| describe(&self.site, model, None, &service.prices)).price?.0)
+        // A team has no say in what a lent Secret costs.
+        let model = self.base_model.as_deref().filter(|_| self.funding != Funding::Lent).unwrap_or(model);
+        Some(prices.tables().ok()?.estimate(&self.site, model, purpose))
     }
 
     /// The provider's chat models that take tools, have a price and aren't deprecated, the cheapest first.
@@ -122,15 +139,22 @@ impl Unpriced {
             .targets
             .iter()
             .filter(|target| target.has_one_model && target.written_price.is_none() && !target.is_free());
-        let fixed =
-            fixed.filter(|target| money.budget.is_ceiling || !target.known.is_some_and(|it| it.billing.states_cost));
+        let is_ceiling = money.budget.is_ceiling;
+        let needs_none =
+            |target: &Target| target.config.estimates_prices || target.known.is_some_and(|it| it.billing.states_cost);
+        let fixed = fixed.filter(|target| is_ceiling || !needs_none(target));
         let found = fixed.filter_map(|target| {
             let model = target.base_model.as_deref().map_or_else(|| target.model_for(&route.name), Into::into);
             let base_model = target.base_model.clone();
             describe(&target.site, &model, base_model.as_deref(), &Prices::default()).price.is_none().then(|| {
                 let others = if target.known.is_some() { " or a `baseModel`, or run `octeliumctl update prices`" } else { "" };
+                let estimate = match (is_ceiling, target.config.estimates_prices) {
+                    (false, _) => ". With `estimatePrices`, it is charged at an estimate",
+                    (true, true) => ". A ceiling takes no estimate",
+                    (true, false) => "",
+                };
                 let message = format!(
-                    "no price is known for `{model}` at `{}`, and the budget `{}` needs one; give the target a `price`{others}",
+                    "no price is known for `{model}` at `{}`, and the budget `{}` needs one; give the target a `price`{others}{estimate}",
                     target.config.name, money.budget.plugin
                 );
                 Self { violation: Violation { path: path.to_owned(), message }, site: target.site.clone(), model: model.into(), base_model }

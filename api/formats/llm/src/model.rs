@@ -3,6 +3,7 @@
 mod lookup;
 mod names;
 mod parameters;
+mod relatives;
 mod rules;
 mod site;
 mod table;
@@ -10,10 +11,12 @@ mod table;
 pub use self::parameters::Parameters;
 pub use self::{
     lookup::{Description, Tables},
+    relatives::Estimate,
     rules::{Beta, Betas, Rules},
     site::Site,
     table::{BYTES_MAX, Entry, Invalid, Source, Table, built_in},
 };
+pub(crate) use self::{names::undated, relatives::is_same_model};
 use crate::json::Json;
 
 /// What a model does.

@@ -1,7 +1,8 @@
 //! What requests cost. Amounts are millionths of a US dollar, and rates are those for a million tokens or other units.
 //!
 //! Every source of prices makes a [`Price`]: `entry` from a table, and `own` from an operator's rates over the listed ones.
-//! A [`Quote`] applies it to a request, and `media` to one whose endpoint has another unit than tokens.
+//! A [`Quote`] applies it to a request, and `media` to one whose endpoint has another unit than tokens. `unknown` has the rule for
+//! what no price covers.
 
 mod batch;
 mod entry;
@@ -10,10 +11,16 @@ mod own;
 mod period;
 mod quote;
 mod storage;
+mod tier;
 mod unknown;
 
-use self::period::Period;
-pub use self::{quote::Quote, storage::Storage, unknown::Unknown};
+pub(crate) use self::unknown::{Basis, UNKNOWNS_MAX, cut};
+use self::{period::Period, tier::Tier};
+pub use self::{
+    quote::Quote,
+    storage::Storage,
+    unknown::{Cost, Purpose, Unknown},
+};
 use crate::{Media, Prompt, Reading, Units, Usage, json::Json};
 
 const MILLION: u64 = 1_000_000;
@@ -143,17 +150,6 @@ impl Search {
     }
 }
 
-/// A provider's level of service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Tier {
-    #[default]
-    Standard,
-    Flex,
-    Priority,
-    Ultrafast,
-    Batch,
-}
-
 /// What a request asks for that changes its price.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Options {
@@ -163,24 +159,25 @@ pub struct Options {
     pub is_fast: bool,
     /// Whether Anthropic must run the model in one region.
     pub is_regional: bool,
+    /// Whether the request has [unknown tools](Prompt::unknown_tools).
+    pub(crate) has_unknown_tool: bool,
 }
 
 impl Options {
-    /// Takes the `service_tier` of a request or a response, or Vertex AI's `trafficType`. An unknown one changes nothing.
+    /// Takes the `service_tier` of a request or a response, or Vertex AI's `trafficType`. `auto` changes nothing.
     pub fn set_tier(&mut self, name: &str) {
-        self.tier = match name {
-            "default" | "standard" | "ON_DEMAND" => Tier::Standard,
-            "flex" | "ON_DEMAND_FLEX" => Tier::Flex,
-            "priority" | "fast" | "ON_DEMAND_PRIORITY" => Tier::Priority,
-            "ultrafast" => Tier::Ultrafast,
-            _ => self.tier,
-        };
+        self.tier = Tier::named(name).unwrap_or(self.tier);
+    }
+
+    /// Whether it is for the standard tier.
+    pub(crate) fn is_standard(self) -> bool {
+        self.tier == Tier::STANDARD
     }
 
     /// The most expensive that a provider may make of it: an account can have the priority tier or a region as its default.
     #[must_use]
     pub fn dearest(self) -> Self {
-        let tier = if self.tier == Tier::Ultrafast { self.tier } else { Tier::Priority };
+        let tier = if self.tier.is_usual() { Tier::PRIORITY } else { self.tier };
         Self { tier, search: Search::High, is_regional: true, ..self }
     }
 
@@ -203,11 +200,13 @@ struct Rate {
     /// It holds for prompts of more tokens than this.
     above: u64,
     amount: u64,
+    /// Whether it follows from the proportions of another model.
+    is_inferred: bool,
 }
 
 impl Rate {
     fn new(kind: Kind, amount: u64) -> Self {
-        Self { kind, tier: Tier::Standard, above: 0, amount }
+        Self { kind, tier: Tier::STANDARD, above: 0, amount, is_inferred: false }
     }
 }
 
@@ -245,6 +244,7 @@ pub struct Price {
     is_written: bool,
     /// Whether it is a router's fee, on top of the price of the model that answers.
     is_surcharge: bool,
+    pub(crate) basis: Basis,
     /// The prices at other times. The last that applies holds.
     periods: Vec<(Period, Self)>,
 }
@@ -264,6 +264,7 @@ impl Price {
             is_fixed: true,
             is_written: true,
             is_surcharge: false,
+            basis: Basis::Named,
             periods: Vec::new(),
         }
     }
@@ -319,9 +320,9 @@ impl Price {
             rates.max_by_key(|rate| rate.above).map(|rate| rate.amount)
         };
         let own = match options.tier {
-            Tier::Standard => of_tier(Tier::Standard),
-            Tier::Flex => of_tier(Tier::Flex).or_else(|| of_tier(Tier::Standard)),
-            tier => of_tier(tier).max(of_tier(Tier::Standard)),
+            Tier::STANDARD => of_tier(Tier::STANDARD),
+            tier if self.is_discount(tier) => of_tier(tier).or_else(|| of_tier(Tier::STANDARD)),
+            tier => of_tier(tier).max(of_tier(Tier::STANDARD)),
         };
         own.or_else(|| kind.usual_rate().filter(|_| !self.is_written))
             .unwrap_or_else(|| kind.fallback().map_or(0, |kind| self.rate(kind, input, options)))
@@ -373,7 +374,9 @@ impl Price {
         let is_voice = prompt.is_some_and(|prompt| prompt.media == Some(Media::Voice));
         let may_have_media = is_voice || prompt.is_some_and(|prompt| prompt.unsized_input.is_some());
         let (mut of_input, mut of_output) = (0, 0);
-        let applies = |rate: &&Rate| [Tier::Standard, options.tier].contains(&rate.tier) && rate.above < input.max(1);
+        // A provider that lacks an unusual tier may fall back to the account's default.
+        let tiers = [Tier::STANDARD, options.tier, if options.tier.is_usual() { options.tier } else { Tier::PRIORITY }];
+        let applies = |rate: &&Rate| tiers.contains(&rate.tier) && rate.above < input.max(1);
         for rate in self.rates.iter().chain(self.periods.iter().flat_map(|(_, price)| &price.rates)).filter(applies) {
             match rate.kind {
                 Kind::Input | Kind::ImageInput | Kind::CacheRead | Kind::CacheWrite | Kind::CacheWriteHour => {

@@ -21,7 +21,7 @@ use crate::{
     Endpoint, Protocol, Recognized, Units, end_user, form,
     json::{self, Json, Malformed, repeated},
     native,
-    price::{Options, Search, Storage},
+    price::{self, Options, Search, Storage, Unknown},
 };
 
 pub(crate) const MODEL_BYTES_MAX: usize = 256;
@@ -107,6 +107,10 @@ pub struct Prompt {
     pub end_user: Option<Arc<str>>,
     /// What it asks for that changes its price.
     pub options: Options,
+    /// Its name of the tier, unless that is the standard one.
+    pub tier: String,
+    /// Its first tools that the provider may run, and that the catalog doesn't know.
+    pub unknown_tools: Vec<Unknown>,
     /// What it asks of a model that isn't billed by tokens.
     pub units: Units,
     /// Which of those its endpoint has.
@@ -436,10 +440,14 @@ impl<'a, 'r> Reader<'a, 'r> {
                 prompt.has_caller_id |= self.route.protocol == Protocol::Anthropic;
                 prompt.end_user = prompt.end_user.take().or_else(|| end_user::read(value.get("user_id")));
             }
-            "serviceTier" if value.is_object() => {
-                prompt.options.set_tier(&value.get("type").text().unwrap_or_default())
+            "service_tier" | "serviceTier" => {
+                let is_nested = name == "serviceTier" && value.is_object();
+                let tier = if is_nested { value.get("type") } else { value }.text().unwrap_or_default();
+                prompt.options.set_tier(&tier);
+                if !prompt.options.is_standard() {
+                    prompt.tier = price::cut(&tier);
+                }
             }
-            "service_tier" | "serviceTier" => prompt.options.set_tier(&value.text().unwrap_or_default()),
             "speed" => prompt.options.is_fast = value.text().as_deref() == Some("fast"),
             "inference_geo" => prompt.options.is_regional = value.text().as_deref() != Some("global"),
             "previous_response_id" => {

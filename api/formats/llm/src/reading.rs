@@ -7,13 +7,15 @@ mod containers;
 mod interactions;
 mod tail;
 mod tools;
+mod unclassified;
 mod usage;
 mod voice;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 
-use self::tools::{Queries, ToolRun};
 pub use self::usage::{Units, Usage};
+use self::{tools::Queries, unclassified::Unclassified};
+pub(crate) use self::{tools::ToolRun, usage::UNITS_MAX};
 use crate::{Endpoint, Failure, json::Json, price::Search};
 
 const NAME_BYTES_MAX: usize = 256;
@@ -110,6 +112,9 @@ pub struct Reading {
     /// The first bytes of speech.
     speech: Vec<u8>,
     pub(crate) tool_runs: Vec<ToolRun>,
+    pub(crate) unclassified: Unclassified,
+    /// Whether it has an item for each call of a tool.
+    pub(crate) shows_tool_calls: bool,
     queries: Queries,
     /// Whether an interaction's last event has a token to go on with, and the usage so far.
     is_at_checkpoint: bool,

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use octelium_actors::router::{Route, models::tables::Prices};
+use octelium_actors::router::{
+    Route,
+    models::{Target, tables::Prices},
+};
 use octelium_api::control::{ListPricesRequest, ListPricesResponse, ModelPrice};
 use octelium_llm::{
     catalog,
-    model::{Source, Tables},
-    price::{self, Kind, Options, Price},
+    model::{Estimate, Source, Tables},
+    price::{self, Kind, Options, Price, Purpose},
 };
 use prost::Message;
 use tonic::Code;
@@ -72,11 +75,18 @@ fn of_service(route: &Route, wanted: &str) -> Result<Vec<ModelPrice>, Rejection>
             let known = tables.models(&target.site).map(|(name, _)| name).chain([wanted]);
             let matching = known.filter(|known| known.contains(wanted) && catalog::matches(name, known));
             names.extend(matching.filter(|known| !known.is_empty() && price(known).is_some()));
+            // So does any other name, if there is an estimate for it.
+            let is_estimated = catalog::matches(name, wanted) && estimated_row(wanted, target, prices).is_some();
+            names.extend(Some(wanted).filter(|wanted| !wanted.is_empty() && is_estimated));
         }
         names.extend(Some(name).filter(|name| (names.is_empty() || own.is_some()) && name.contains(wanted)));
         for name in names {
-            let price = price(name);
-            let row = row(name, &target.config.name, price.as_ref().map(|(price, source)| (&**price, *source)), prices);
+            let row = match price(name) {
+                Some((price, source)) => row(name, &target.config.name, Some((&price, source)), prices),
+                None => {
+                    estimated_row(name, target, prices).unwrap_or_else(|| row(name, &target.config.name, None, prices))
+                }
+            };
             rows.extend(seen.insert(row.encode_to_vec()).then_some(row));
         }
         if rows.len() > ROWS_MAX {
@@ -84,6 +94,13 @@ fn of_service(route: &Route, wanted: &str) -> Result<Vec<ModelPrice>, Rejection>
         }
     }
     Ok(rows)
+}
+
+/// What a chat with a model without a price is charged by; `None` without `estimatePrices`.
+fn estimated_row(model: &str, target: &Target, prices: &Prices) -> Option<ModelPrice> {
+    let Estimate { price, relative } = target.estimate(model, Purpose::Chat, prices)?;
+    let source = relative.map_or_else(|| "estimate".to_owned(), |relative| format!("estimate, as {relative}"));
+    Some(ModelPrice { source, ..row(model, &target.config.name, Some((&price, Source::Written)), prices) })
 }
 
 fn row(model: &str, provider: &str, price: Option<(&Price, Source)>, prices: &Prices) -> ModelPrice {

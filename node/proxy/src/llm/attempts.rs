@@ -27,7 +27,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use octelium_actors::{
     router::{
         Route, Routes,
@@ -56,9 +56,6 @@ use super::{
     stored::Sealing,
 };
 use crate::{Proxy, RouteContext, exchange::Exchange, inbound::body};
-
-/// Marks a count of tokens that is the gateway's own.
-const ESTIMATED: HeaderName = HeaderName::from_static("x-octelium-estimated");
 
 /// A response with content.
 pub(super) struct Answer {
@@ -112,7 +109,12 @@ impl OpenAttempt {
 
 /// Charges what is still open at the end of a request, and gives the rest of its reservations back.
 pub(super) fn break_off(call: &Call) {
-    call.meter.0.borrow_mut().close(Ending::BrokenOff);
+    let mut meter = call.meter.0.borrow_mut();
+    meter.close(Ending::BrokenOff);
+    if !meter.unknown.is_empty() {
+        let known = &mut call.report.borrow_mut().unknown;
+        meter.unknown.drain(..).for_each(|unknown| unknown.add_to(known));
+    }
 }
 
 pub(super) struct Attempts {
@@ -243,7 +245,7 @@ impl Attempts {
     fn estimate(&self) -> Answer {
         let mut response = Response::new(StatusCode::OK);
         set_type(&mut response.headers, "application/json");
-        response.headers.append(&ESTIMATED, &HeaderValue::from_static("true"));
+        response.headers.append(&super::ESTIMATED, &HeaderValue::from_static("true"));
         let tokens = self.plan.model.averages.input(self.plan.prompt.estimate);
         response.body = Body::full(token_count(self.call.protocol, tokens));
         Answer { response, rest: None, upstream_session: None, socket: None }

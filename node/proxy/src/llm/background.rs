@@ -64,7 +64,8 @@ impl Creation {
         if plan.limits.iter().any(|(limit, _)| limit.budget.is_local && !limit.budget.is_ceiling) {
             return Err(refusal("can't be charged to a `LOCAL` budget"));
         }
-        budgets::prepare(plan, recognized.endpoint, route.llm.as_ref().and_then(|service| service.output_max()))?;
+        budgets::prepare(plan, recognized.endpoint, route.llm.as_ref().and_then(|service| service.output_max()))
+            .map_err(|why| why.refuse(call))?;
         plan.candidates.truncate(1);
         let mut estimate = Estimate::default();
         estimate.add(cx, exchange, plan, "background")?;

@@ -6,14 +6,21 @@ use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
 use octelium_actors::{
     budgets::{Claim, Hold, Refused, Unit},
-    router::{Route, models::TokenLimit},
+    router::{
+        Route,
+        models::{Target, TokenLimit},
+    },
 };
-use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Scope;
+use octelium_api::{config, core::service::spec::config::llm::plugin::token_rate_limit::Scope};
 use octelium_http::Headers;
-use octelium_llm::{Endpoint, Prompt, Usage, price::Quote};
+use octelium_llm::{
+    Endpoint, Prompt, Usage,
+    price::{Quote, Unknown},
+};
 
 use self::need::Need;
 use super::{
+    Call,
     meter::Meter,
     plan::{Candidate, Plan},
 };
@@ -151,8 +158,28 @@ impl Candidate {
     }
 }
 
+/// Why a budget can't count a request.
+pub(super) struct Uncountable {
+    pub rejection: Rejection,
+    /// What has no price, if that is why.
+    unknown: Vec<Unknown>,
+}
+
+impl Uncountable {
+    fn new(code: Code, cause: String, unknown: Vec<Unknown>) -> Box<Self> {
+        Box::new(Self { rejection: Rejection::new(code, cause), unknown })
+    }
+
+    /// Refuses a call, whose report is told what has no price.
+    pub fn refuse(self, call: &Call) -> Rejection {
+        let known = &mut call.report.borrow_mut().unknown;
+        self.unknown.into_iter().for_each(|unknown| unknown.add_to(known));
+        self.rejection
+    }
+}
+
 /// Refuses what the budgets can't count, and gives each candidate the maximum that they, the Service and its target enforce.
-pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<u64>) -> Result<(), Rejection> {
+pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<u64>) -> Result<(), Box<Uncountable>> {
     let Plan { prompt, limits, candidates, .. } = plan;
     for (limit, _) in limits.iter() {
         let mut refusal = None;
@@ -177,14 +204,14 @@ pub(super) fn prepare(plan: &mut Plan, endpoint: Endpoint, output_limit: Option<
 }
 
 /// Refuses a request to a target if the budget can't count it.
-fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(), Rejection> {
+fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(), Box<Uncountable>> {
     let (quote, overrides) = (candidate.quote(prompt), &candidate.target.overrides);
     let (plugin, model) = (&limit.budget.plugin, &quote.prompt.model);
     if limit.needs_cluster_prices && candidate.lacks_cluster_price && !candidate.coverage.is_exempt_from(limit) {
         let cause = format!(
             "the budget `{plugin}` counts a lent Secret at the cluster's prices, which lack `{model}`; ask the administrator to set one"
         );
-        return Err(Rejection::new(Code::Unpriced, cause));
+        return Err(Uncountable::new(Code::Unpriced, cause, vec![quote.unknown_model()]));
     }
     if limit.is_money() && quote.is_free() || !candidate.coverage.has(limit) {
         return Ok(());
@@ -204,17 +231,39 @@ fn check(limit: &TokenLimit, candidate: &Candidate, prompt: &Prompt) -> Result<(
         };
         if let Some(why) = of_prompt.or_else(of_model).or_else(of_input).or_else(of_target) {
             let cause = format!("the budget `{plugin}` must know the most that a request can use, {why}");
-            return Err(Rejection::new(Code::Unbounded, cause));
+            return Err(Uncountable::new(Code::Unbounded, cause, prompt.unknown_tools.clone()));
         }
     }
-    let price = if limit.budget.is_ceiling { quote.price } else { quote.price_or_assumed() };
-    if limit.is_money() && price.is_none() {
+    if !limit.is_money() {
+        return Ok(());
+    }
+    let is_ceiling = limit.budget.is_ceiling;
+    let price = if is_ceiling { quote.price.filter(|price| !price.is_estimate()) } else { quote.price_or_assumed() };
+    if price.is_none() {
+        let advice = unpriced_advice(&candidate.target, is_ceiling);
+        let cause = format!("the budget `{plugin}` needs the price of `{model}`, which is unknown; {advice}");
+        return Err(Uncountable::new(Code::Unpriced, cause, vec![quote.unknown_model()]));
+    }
+    // A translation carries no tier.
+    if is_ceiling
+        && candidate.way == octelium_translate::Way::Same
+        && let Some(tier) = quote.unknown_tier()
+    {
         let cause = format!(
-            "the budget `{plugin}` needs the price of `{model}`, which is unknown; ask the administrator to set it"
+            "the budget `{plugin}` must know the most that a request can cost, but `{model}` has no price in the tier `{tier}`; leave the tier out"
         );
-        return Err(Rejection::new(Code::Unpriced, cause));
+        return Err(Uncountable::new(Code::Unbounded, cause, vec![Unknown::Tier(tier)]));
     }
     Ok(())
+}
+
+fn unpriced_advice(target: &Target, is_ceiling: bool) -> String {
+    let other = match &*target.provider {
+        _ if is_ceiling => "since a ceiling takes no estimate".to_owned(),
+        name if name == config::DEFAULT || target.known.is_none() => "or `estimatePrices`".to_owned(),
+        name => format!("or to run `octeliumctl set provider {name} --estimate-prices`"),
+    };
+    format!("ask the administrator to set it, {other}")
 }
 
 /// What a request is admitted by, beside its plan.

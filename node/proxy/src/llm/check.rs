@@ -141,7 +141,7 @@ impl Checker<'_> {
             }
         }
         if !probes.is_empty() && check.micro_dollars.is_none() {
-            let warning = "it has no price, so a budget in dollars refuses it; set the target's `price` or `baseModel`";
+            let warning = "it has no price, so a budget in dollars refuses it; set the target's `price` or `baseModel`, or `estimatePrices`";
             check.warnings.push(warning.to_owned());
         }
         check
@@ -218,7 +218,11 @@ impl Checker<'_> {
             let cause = meter.reading().failure.as_ref().map_or(Cause::ServerError, |failure| failure.cause);
             return Err(Problem::of(probe, &Failed::new(cause, rejection), message));
         }
-        if meter.state != Some(State::Complete) {
+        if meter.state == Some(State::Estimated) && meter.reading().is_usage_final {
+            let warning =
+                "the catalog lacks a part of its price, so its cost is an estimate; see `octeliumctl get prices`";
+            check.warnings.extend(check.warnings.iter().all(|it| it != warning).then(|| warning.to_owned()));
+        } else if meter.state != Some(State::Complete) {
             check.warnings.push(format!("the {} reports no usage, so its cost is an estimate", probe.name()));
         }
         probe.judge(&response)

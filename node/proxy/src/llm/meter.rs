@@ -18,7 +18,10 @@ use octelium_actors::{
     sessions::SessionEntry,
     usage::{self, Names, Sums},
 };
-use octelium_llm::{Cause, Endpoint, Prompt, Protocol, Reading, Usage};
+use octelium_llm::{
+    Cause, Endpoint, Prompt, Protocol, Reading, Usage,
+    price::{Cost, Unknown},
+};
 use tokio::time::Instant;
 
 pub(super) use self::estimate::TOKENS_PER_SECOND;
@@ -48,7 +51,7 @@ pub(super) enum Ending {
     BrokenOff,
 }
 
-/// How the usage of a request is known.
+/// How the usage of a request and its cost are known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Complete,
@@ -121,6 +124,8 @@ pub(crate) struct Meter {
     pub state: Option<State>,
     /// In millionths of a dollar; `None` if nothing was used that has a price.
     pub cost: Option<u64>,
+    /// What had no price, until the report takes it.
+    pub(super) unknown: Vec<Unknown>,
     /// Whether usage has counted it as a request.
     is_counted: bool,
 }
@@ -268,7 +273,8 @@ impl Meter {
             && !std::mem::replace(&mut self.is_counted, true)
         {
             let coverage = last.candidate.coverage.clone();
-            let sums = Charge { usage: Usage::default(), cost: self.cost.and(Some(0)), state, coverage }.sums(1);
+            let cost = Cost { amount: self.cost.and(Some(0)), ..Cost::default() };
+            let sums = Charge { usage: Usage::default(), cost, state, coverage }.sums(1);
             let call = account.proxy.views.usage.begin(account.names(&last.candidate), sums, iter::empty());
             call.settle(sums, iter::empty());
         }
@@ -307,7 +313,9 @@ impl Meter {
         self.add(charge);
     }
 
-    fn add(&mut self, Charge { usage, cost, state, .. }: Charge) {
+    fn add(&mut self, charge: Charge) {
+        let state = charge.shown_state();
+        let Charge { usage, cost, .. } = charge;
         let sum = &mut self.usage;
         for (sum, part) in [
             (&mut sum.input, usage.input),
@@ -318,14 +326,23 @@ impl Meter {
         ] {
             *sum = sum.saturating_add(part);
         }
-        self.state = Some(if self.state == Some(State::Partial) { State::Partial } else { state });
-        self.cost = cost.map(|cost| cost.saturating_add(self.cost.unwrap_or_default())).or(self.cost);
+        self.state = match (self.state, state) {
+            (Some(State::Partial), _) | (Some(_), State::Complete) => self.state,
+            _ => Some(state),
+        };
+        self.cost = cost.amount.map(|cost| cost.saturating_add(self.cost.unwrap_or_default())).or(self.cost);
+        cost.unknown.into_iter().for_each(|unknown| unknown.add_to(&mut self.unknown));
     }
 }
 
 impl Charge {
+    /// Reported usage at an estimated price makes an estimate too.
+    fn shown_state(&self) -> State {
+        if self.state == State::Complete && self.cost.is_estimated { State::Estimated } else { self.state }
+    }
+
     fn share(&self, held: &Held) -> u64 {
-        if self.coverage.has(&held.limit) { held.share(&self.usage, self.cost.unwrap_or_default()) } else { 0 }
+        if self.coverage.has(&held.limit) { held.share(&self.usage, self.cost.amount.unwrap_or_default()) } else { 0 }
     }
 
     fn owed<'a>(&self, budgets: &'a [Held]) -> impl Iterator<Item = (&'a Hold, u64)> {
@@ -333,7 +350,8 @@ impl Charge {
     }
 
     fn sums(&self, requests: u64) -> Sums {
-        let (micro_dollars, is_estimated) = (self.cost.unwrap_or_default(), self.state != State::Complete);
+        let micro_dollars = self.cost.amount.unwrap_or_default();
+        let is_estimated = self.shown_state() != State::Complete;
         Sums {
             requests,
             input_tokens: self.usage.input,
@@ -341,7 +359,7 @@ impl Charge {
             cache_read_tokens: self.usage.cache_read,
             cache_write_tokens: self.usage.cache_write,
             micro_dollars,
-            unpriced_requests: Some(if self.cost.is_none() { requests } else { 0 }),
+            unpriced_requests: Some(if self.cost.amount.is_none() { requests } else { 0 }),
             estimated_requests: if is_estimated { requests } else { 0 },
             estimated_micro_dollars: if is_estimated { micro_dollars } else { 0 },
         }

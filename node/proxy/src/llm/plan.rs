@@ -20,7 +20,11 @@ use octelium_api::{
     },
     usage::TEAM_PAYER,
 };
-use octelium_llm::{Endpoint, Prompt, Protocol, Recognized, azure, catalog::Feature, price::Price};
+use octelium_llm::{
+    Endpoint, Prompt, Protocol, Recognized, azure,
+    catalog::Feature,
+    price::{Price, Purpose},
+};
 use octelium_plugins::RequestView;
 use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
@@ -110,10 +114,15 @@ impl Candidate {
         }
         let media = prompt.media.as_ref();
         let variant = media.and_then(|media| target.price_of_variant(&model, media, route.llm.as_deref()?));
-        let lacks_cluster_price = target.funding == Funding::Lent
+        let mut lacks_cluster_price = target.funding == Funding::Lent
             && price.is_some()
             && route.llm.as_ref().is_some_and(|service| target.cluster_price(&model, &service.prices).is_none());
-        let price = variant.or(price).filter(|price| price.covers(media));
+        let price = variant.or(price).filter(|price| price.covers(media)).or_else(|| {
+            let prices = &route.llm.as_ref()?.prices;
+            let estimate = target.estimate(&model, Purpose::of(recognized.endpoint, media), prices)?;
+            lacks_cluster_price = target.funding == Funding::Lent && !target.lender_estimates(&model, prices);
+            Some(estimate.price)
+        });
         let follows_litellm = route.llm.as_ref().is_some_and(|service| service.has_dialect);
         let keeps_messages = follows_litellm && recognized.endpoint == Endpoint::Messages && has_own_messages(target);
         let protocol = if keeps_messages { Protocol::Anthropic } else { target.api_for(&model).protocol };

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_actors::router::models::Cache;
+use octelium_llm::price::Unknown;
 
 use super::{
     cache,
@@ -31,4 +32,6 @@ pub(crate) struct Report {
     pub message: String,
     /// The pause that providers ask for, where the caller doesn't get their response.
     pub pause: Option<Duration>,
+    /// What had no price, whether the call was served or refused for that. It is complete once the call has finished.
+    pub unknown: Vec<Unknown>,
 }

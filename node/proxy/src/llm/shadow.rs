@@ -110,7 +110,7 @@ async fn reserve(
 ) -> Result<Option<Verdict>, Rejection> {
     let first = |plan: &Plan| plan.candidates.first().map(|first| (first.label(), first.output_max));
     let real = first(&plan);
-    budgets::prepare(&mut plan, admission.endpoint, None)?;
+    budgets::prepare(&mut plan, admission.endpoint, None).map_err(|why| why.rejection)?;
     budgets::reserve(proxy, exchange, route, &mut plan, admission, meter).await?;
     // With `onUnavailable: ALLOW`, that is no error.
     if meter.borrow().budgets.iter().any(|held| held.is_unchecked(&plan, admission.endpoint)) {

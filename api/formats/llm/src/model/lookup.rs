@@ -6,7 +6,7 @@ use super::{Entry, Facts, Mode, Site, Source, Table, built_in, names, rules::tex
 use crate::{
     catalog::{Provider, RULES},
     json::Json,
-    price::Price,
+    price::{Basis, Price},
 };
 
 /// The providers whose names mean the same model wherever it is served, with how those names begin.
@@ -66,6 +66,14 @@ impl<'a> Tables<'a> {
     /// Looks up a target's `baseModel`. If the site has no price for it, it has that of its maker, or of the provider that it
     /// names, as `groq/NAME` does.
     pub fn describe_base(self, site: &Site, model: &str) -> Description {
+        let mut found = self.find_base(site, model);
+        if let Some((price, _)) = found.price.as_mut().filter(|(price, _)| price.basis == Basis::Named) {
+            *price = Arc::new(price.with_basis(Basis::Declared));
+        }
+        found
+    }
+
+    fn find_base(self, site: &Site, model: &str) -> Description {
         let own = self.describe(site, model);
         if !matches!(own.price, None | Some((_, Source::SelfHosted))) {
             return own;
@@ -91,6 +99,7 @@ impl<'a> Tables<'a> {
     fn search(self, site: &Site, model: &str, key: &mut String) -> (Option<(Arc<Price>, Source)>, Option<Facts>) {
         let mut own: Option<(&Arc<Price>, &Entry)> = None;
         let mut listed: Option<(&Arc<Price>, Source)> = None;
+        let mut is_guess = false;
         let mut facts = None;
         for name in names::of(model, site) {
             for table in self.config.into_iter().chain(site.provider.map(|_| self.cluster)) {
@@ -100,6 +109,7 @@ impl<'a> Tables<'a> {
                     if entry.source == Source::Config {
                         own = own.or(price.map(|price| (price, entry)));
                     } else {
+                        is_guess |= name.is_guess && price.is_some();
                         listed = listed.or(price.map(|price| (price, parsed.source)));
                         facts = better(facts, Some(parsed.facts));
                     }
@@ -109,9 +119,13 @@ impl<'a> Tables<'a> {
                 break;
             }
         }
-        let Some((own, entry)) = own else { return (listed.map(|(price, source)| (Arc::clone(price), source)), facts) };
+        let Some((own, entry)) = own else {
+            let shared =
+                |price: &Arc<Price>| if is_guess { Arc::new(price.with_basis(Basis::Snapshot)) } else { price.clone() };
+            return (listed.map(|(price, source)| (shared(price), source)), facts);
+        };
         let listed = listed.map(|(price, _)| price).or_else(|| self.original(entry));
-        let price = listed.map_or_else(|| Arc::clone(own), |listed| Arc::new(Price::over(own, listed)));
+        let price = listed.map_or_else(|| self.complete(site, model, own), |listed| Arc::new(Price::over(own, listed)));
         (Some((price, Source::Config)), facts)
     }
 
@@ -122,7 +136,7 @@ impl<'a> Tables<'a> {
     }
 }
 
-fn maker_of(model: &str) -> Option<&'static Site> {
+pub(super) fn maker_of(model: &str) -> Option<&'static Site> {
     MAKERS.iter().find(|(starts, _)| starts.iter().any(|start| model.starts_with(&**start))).map(|(_, site)| site)
 }
 

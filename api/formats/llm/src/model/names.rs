@@ -13,14 +13,17 @@ pub(super) struct Name<'a> {
     pub parts: [&'a str; 2],
     /// Whether its price applies too. The base of a fine-tuned model, for example, has the same limits and costs less.
     pub shares_price: bool,
+    /// Whether a date or `-latest` was left out, although a later snapshot may cost more.
+    pub is_guess: bool,
 }
 
 /// The model's own name, and then ever more general ones.
 pub(super) fn of<'a>(model: &'a str, site: &'a Site) -> impl Iterator<Item = Name<'a>> {
-    let first = Name { parts: ["", model], shares_price: true };
+    let first = Name { parts: ["", model], shares_price: true, is_guess: false };
     let general = |name: &Name<'a>| {
         let (parts, shares_price) = more_general(name.parts, site)?;
-        Some(Name { parts, shares_price: shares_price && name.shares_price })
+        let is_guess = name.is_guess || undated(name.parts[1]) == Some(parts[1]);
+        Some(Name { parts, shares_price: shares_price && name.shares_price, is_guess })
     };
     std::iter::successors(Some(first), general).take(6)
 }
@@ -65,7 +68,8 @@ fn at_google<'a>(name: &'a str, site: &Site) -> Option<&'a str> {
     name.strip_prefix("models/").or_else(|| site.is("vertex").then(at_vertex)?)
 }
 
-fn undated(name: &str) -> Option<&str> {
+/// The name of the model that a snapshot is of.
+pub(crate) fn undated(name: &str) -> Option<&str> {
     SNAPSHOTS.iter().find_map(|form| {
         let (base, end) = name.split_at_checked(name.len().checked_sub(form.len())?)?;
         end.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(form.bytes()).then_some(base)

@@ -10,7 +10,7 @@ pub use self::{
     entry::{Entry, Source},
     file::{BYTES_MAX, Invalid},
 };
-use super::Rules;
+use super::{Rules, relatives::Relatives};
 use crate::{
     catalog::{self, CORRECTIONS, MEMBERS, MODELS, Provider, SOURCES},
     json::Json,
@@ -23,6 +23,7 @@ pub struct Table {
     entries: Box<[Entry]>,
     /// The built-in rules with those that a loaded file adds, if it has any.
     rules: Option<Box<Rules>>,
+    pub(super) relatives: Relatives,
 }
 
 /// The table that the program comes with.
@@ -54,7 +55,7 @@ impl Table {
     fn new(mut entries: Vec<Entry>) -> Self {
         entries.sort_by_cached_key(|entry| entry.hash);
         entries.dedup_by(|later, first| later.hash == first.hash && later.key().eq_ignore_ascii_case(first.key()));
-        Self { entries: entries.into(), rules: None }
+        Self { entries: entries.into(), ..Self::default() }
     }
 
     /// What holds for more than one model.

@@ -15,8 +15,8 @@ impl Price {
             rates.iter().rfind(|rate| (rate.kind, rate.tier, rate.above) == key).map(|rate| rate.amount)
         };
         let factor = |kind, above| {
-            let usual = find(&self.rates, (kind, Tier::Standard, above)).filter(|usual| *usual > 0)?;
-            Some((find(&self.batch_rates, (kind, Tier::Batch, above))?, usual))
+            let usual = find(&self.rates, (kind, Tier::STANDARD, above)).filter(|usual| *usual > 0)?;
+            Some((find(&self.batch_rates, (kind, Tier::BATCH, above))?, usual))
         };
         let is_halved = provider.is_none_or(|provider| HALVING.contains(&&*provider.name));
         let default = factor(Kind::Input, 0).unwrap_or((1, if is_halved { 2 } else { 1 }));
@@ -29,7 +29,7 @@ impl Price {
             }
         };
         let apply = |price: &Self| Self {
-            rates: price.rates.iter().copied().filter(|rate| rate.tier == Tier::Standard).map(discounted).collect(),
+            rates: price.rates.iter().copied().filter(|rate| rate.tier == Tier::STANDARD).map(discounted).collect(),
             batch_rates: Vec::new(),
             periods: Vec::new(),
             ..*price

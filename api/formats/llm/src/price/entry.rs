@@ -1,6 +1,6 @@
 //! Reads the price of one model from its entry in a table in LiteLLM's format.
 
-use super::{Kind, Period, Price, Rate, Search, SearchUnit, Tier};
+use super::{Basis, Kind, Period, Price, Rate, Search, SearchUnit, Tier};
 use crate::json::Json;
 
 /// The beginnings of the keys of rates. `_above_200k_tokens` and a tier may follow.
@@ -79,6 +79,7 @@ impl Price {
             is_fixed: false,
             is_written: false,
             is_surcharge: is_surcharge.raw() == b"true",
+            basis: Basis::Named,
             periods: Vec::new(),
         };
         let mode = mode.escaped().unwrap_or_default();
@@ -126,7 +127,7 @@ impl Price {
         for (rates, above) in [(entry, 0)].into_iter().chain(tiers) {
             for member in rates.members() {
                 let key = String::from_utf8_lossy(&member.key);
-                if let Some(rate) = rate(&key) {
+                if let Some(rate) = rate(&key, member.value) {
                     self.add(Rate { above: rate.above.max(above), ..rate }, &key, member.value)?;
                 }
             }
@@ -135,7 +136,7 @@ impl Price {
     }
 
     fn add(&mut self, rate: Rate, key: &str, value: Json<'_>) -> Result<(), String> {
-        let rates = if rate.tier == Tier::Batch { &mut self.batch_rates } else { &mut self.rates };
+        let rates = if rate.tier == Tier::BATCH { &mut self.batch_rates } else { &mut self.rates };
         rates.extend(amount(key, value, 1e12)?.map(|amount| Rate { amount, ..rate }));
         if rates.len() > RATES_MAX { Err(key.to_owned()) } else { Ok(()) }
     }
@@ -184,7 +185,7 @@ impl Price {
         };
         let (repeated, rates): (Vec<_>, Vec<_>) = self.rates.iter().copied().partition(is_repeated);
         self.rates = rates;
-        let is_equivalent = |rate: &Rate| rate.kind.is_unit() && rate.tier == Tier::Standard && rate.amount > 0;
+        let is_equivalent = |rate: &Rate| rate.kind.is_unit() && rate.tier == Tier::STANDARD && rate.amount > 0;
         self.equivalent = repeated.into_iter().rfind(is_equivalent).filter(|_| !self.is_by_unit());
         if self.charges(Kind::Image) {
             // Otherwise the tokens of an image would be charged too, as text.
@@ -202,18 +203,18 @@ fn amount(key: &str, value: Json<'_>, scale: f64) -> Result<Option<u64>, String>
 }
 
 /// The rate that a key names, without its amount.
-fn rate(key: &str) -> Option<Rate> {
+fn rate(key: &str, value: Json<'_>) -> Option<Rate> {
     let (kind, rest) = KINDS.iter().find_map(|(start, kind)| Some((*kind, key.strip_prefix(start)?)))?;
     let (above, rest) = match rest.strip_prefix("_above_").and_then(|rest| rest.split_once("k_tokens")) {
         Some((thousands, rest)) => (u64::from(thousands.parse::<u32>().ok()?) * 1000, rest),
         None => (0, rest),
     };
-    let tiers = [
-        ("", Tier::Standard),
-        ("_flex", Tier::Flex),
-        ("_priority", Tier::Priority),
-        ("_ultrafast", Tier::Ultrafast),
-        ("_batches", Tier::Batch),
-    ];
-    tiers.into_iter().find(|(suffix, _)| *suffix == rest).map(|(_, tier)| Rate { kind, tier, above, amount: 0 })
+    let tier = match rest {
+        "" => Tier::STANDARD,
+        "_flex" | "_priority" | "_ultrafast" | "_batches" => Tier::keyed(&rest[1..]),
+        // Any other ending of a rate for tokens is taken for a tier. What can't be a rate doesn't spoil the table.
+        _ if kind.is_unit() || kind.is_fee() || amount(key, value, 1.0).is_err() => return None,
+        _ => Tier::keyed(rest.strip_prefix('_').filter(|name| *name != "cache_hit" && !name.starts_with("above_"))?),
+    };
+    Some(Rate { tier, above, ..Rate::new(kind, 0) })
 }

@@ -58,17 +58,14 @@ impl Price {
             // A high rate for text is more likely meant for the model's media than as a markup on them.
             Kind::AudioInput | Kind::ImageInput | Kind::VideoInput => Some(scaled.min(own.max(rate.amount))),
             Kind::AudioOutput | Kind::ImageOutput | Kind::VideoOutput => Some(scaled.min(own.max(rate.amount))),
-            // A target's `input` includes the cache and its `output` reasoning, unless it says otherwise.
-            _ if self.is_written && matches!(nearest, Kind::Input | Kind::Output) => None,
+            // A target's `output` includes reasoning.
+            _ if self.is_written && nearest == Kind::Output => None,
             _ => Some(scaled),
         }
     }
 
     /// The stated rate for short prompts in the standard tier.
     fn base_rate(&self, kind: Kind) -> Option<u64> {
-        self.rates
-            .iter()
-            .rfind(|rate| (rate.kind, rate.tier, rate.above) == (kind, Tier::Standard, 0))
-            .map(|it| it.amount)
+        self.rate_in(kind, Tier::STANDARD)
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::{Kind, MILLION, Options, Price, Tier};
+use super::{Cost, Kind, MILLION, Options, Price, Purpose, Tier};
 use crate::{
-    Prompt, Reading, Usage,
+    Prompt, Reading, Units, Usage,
     catalog::{self, Billing, Provider},
     model::Facts,
 };
@@ -41,6 +41,28 @@ pub struct Quote<'a> {
     pub facts: &'a Facts,
 }
 
+/// What a response has used, as it was served.
+#[derive(Clone, Copy)]
+pub(super) struct Bill<'a> {
+    pub quote: Quote<'a>,
+    pub usage: Usage,
+    pub units: Units,
+    pub options: Options,
+    pub reading: &'a Reading,
+    pub unix: i64,
+}
+
+impl Bill<'_> {
+    /// What it costs by the rates of one price.
+    pub fn at(&self, price: &Price) -> u64 {
+        let price = price.at(self.unix);
+        match (&self.quote.prompt.media, &self.reading.usage) {
+            (Some(_), None) => price.cost_unreported(&self.usage, &self.units, self.options),
+            _ => price.cost_with(&self.usage, &self.units, self.options),
+        }
+    }
+}
+
 impl<'a> Quote<'a> {
     fn billing(self) -> Option<&'static Billing> {
         self.provider.map(|provider| &provider.billing)
@@ -52,7 +74,7 @@ impl<'a> Quote<'a> {
         patterns.iter().any(|pattern| catalog::matches(pattern, &model))
     }
 
-    fn is_router(self) -> bool {
+    pub(super) fn is_router(self) -> bool {
         self.billing().is_some_and(|billing| billing.is_router)
     }
 
@@ -100,7 +122,7 @@ impl<'a> Quote<'a> {
     /// Why the most that the prompt's [unsized input](Prompt::unsized_input) costs can't be known, in the same form.
     pub fn unbounded_input(self) -> Option<&'static str> {
         self.prompt.unsized_input?;
-        if self.is_router() || self.provider.is_some_and(|it| it.name == "xai") {
+        if self.is_router() || self.is_at("xai") {
             return Some("is at a provider that may bill for tools to read it");
         }
         self.context_window().is_none().then_some("has no known context window")
@@ -141,13 +163,19 @@ impl<'a> Quote<'a> {
 
     /// What so many tokens may cost as they were asked for.
     pub fn most(self, input: u64, output: u64) -> Option<u64> {
-        Some(self.price_or_assumed()?.most_with(input, output, Some(self.prompt), self.prompt.options))
+        Some(self.in_asked_tier(self.price_or_assumed()?.most_with(
+            input,
+            output,
+            Some(self.prompt),
+            self.prompt.options,
+        )))
     }
 
     /// What they may cost with `options`, wherever a router sends them.
     pub fn bound(self, input: u64, output: u64, options: Options) -> Option<u64> {
         let price = self.price_or_assumed()?;
         let most = price.most_with(input, output, Some(self.prompt), options).max(self.media_cost().unwrap_or(0));
+        let most = self.in_asked_tier(most);
         let varies = most > 0 && !price.is_fixed && self.is_router();
         Some(if varies {
             most.saturating_mul(ROUTER_FACTOR).max(ROUTER_FLOOR.most(input, output, options))
@@ -156,43 +184,53 @@ impl<'a> Quote<'a> {
         })
     }
 
-    /// What a response with this usage has cost; `None` if neither a price nor the provider says. `options` are those that the
-    /// provider was sent, and `price_of` looks up another model at this provider.
+    /// What a response with this usage has cost. `options` are those that the provider was sent. `price_of` looks up another
+    /// model at this provider, with its purpose unless that is the request's. For one without a price, it gives an estimate.
     pub fn cost(
         self,
         usage: &Usage,
         reading: &Reading,
         mut options: Options,
         unix: i64,
-        price_of: impl Fn(&str) -> Option<Arc<Price>>,
-    ) -> Option<u64> {
-        // The clouds ignore a tier in the body on some routes, so a discount there needs the response's word.
-        if options.tier == Tier::Flex && self.provider.is_some_and(|it| !matches!(&*it.name, "openai" | "gemini")) {
-            options.tier = Tier::Standard;
+        price_of: impl Fn(&str, Option<Purpose>) -> Option<Arc<Price>>,
+    ) -> Cost {
+        if options.tier != Tier::STANDARD && self.needs_confirmation(options.tier) {
+            options.tier = Tier::STANDARD;
         }
-        let (options, units) = (options.as_served(reading), self.units(reading));
-        let usage = &self.with_modalities(*usage, reading);
-        let cost_at = |price: &Price| match (&self.prompt.media, reading.usage) {
-            (Some(_), None) => price.at(unix).cost_unreported(usage, &units, options),
-            _ => price.at(unix).cost_with(usage, &units, options),
+        let bill = Bill {
+            quote: self,
+            usage: self.with_modalities(*usage, reading),
+            units: self.units(reading),
+            options: options.as_served(reading),
+            reading,
+            unix,
         };
-        let own = self.price.map(cost_at);
-        if self.price.is_some_and(|price| price.is_written) {
-            return own;
+        if let Some(price) = self.price.filter(|price| price.is_written) {
+            return bill.written(price);
         }
-        if reading.is_free_refusal && usage.output == 0 && self.provider.is_some_and(|it| it.name == "anthropic") {
-            return Some(0);
+        if reading.is_free_refusal && usage.output == 0 && self.is_at("anthropic") {
+            return Cost::exact(0);
         }
-        let asks_response = self.price.is_none_or(|price| price.is_surcharge) && !reading.model.is_empty();
-        let served = asks_response.then(|| price_of(&reading.model)).flatten().filter(|price| !price.is_surcharge);
-        let of_tools = reading.tool_runs.iter().filter_map(|run| {
-            Some(price_of(&run.model)?.at(unix).cost_with(&run.usage, &run.units, Options::default()))
-        });
-        let of_model = own.into_iter().chain(served.as_deref().map(cost_at)).reduce(u64::saturating_add);
-        let computed = of_model.map(|cost| of_tools.fold(cost, u64::saturating_add));
-        let is_fixed = self.price.or(served.as_deref()).is_some_and(|price| price.is_fixed);
+
+        let (computed, is_fixed) = match self.price {
+            Some(price) if bill.is_plain(price) => (Cost::exact(bill.at(price)), price.is_fixed),
+            _ => bill.estimate(&price_of),
+        };
         let stated = reading.stated_cost.filter(|_| reading.is_complete && !is_fixed);
-        stated.filter(|stated| self.is_plausible(*stated, computed.unwrap_or_else(|| cost_at(&ASSUMED)))).or(computed)
+        let expected = || computed.amount.unwrap_or_else(|| bill.at(&ASSUMED));
+        stated.filter(|stated| self.is_plausible(*stated, expected())).map_or(computed, Cost::exact)
+    }
+
+    /// Whether a tier's discount needs the response's word. The clouds ignore a tier in the body on some routes.
+    fn needs_confirmation(self, tier: Tier) -> bool {
+        match tier {
+            Tier::FLEX => self.provider.is_some_and(|it| !matches!(&*it.name, "openai" | "gemini")),
+            _ => self.price.is_some_and(|price| price.is_discount(tier)),
+        }
+    }
+
+    pub(super) fn is_at(self, provider: &str) -> bool {
+        self.provider.is_some_and(|own| own.name == provider)
     }
 
     fn is_plausible(self, stated: u64, computed: u64) -> bool {

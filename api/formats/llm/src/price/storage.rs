@@ -38,7 +38,8 @@ impl Storage {
         Some(match *self {
             Self::Cache { seconds } => of_model?.with_storage(model, seconds),
             Self::Extension { token_seconds, .. } => {
-                Price::flat([], of_model?.storage_rate(model, token_seconds).div_ceil(MILLION))
+                let fee = of_model?.storage_rate(model, token_seconds).div_ceil(MILLION);
+                Price { basis: of_model?.basis, ..Price::flat([], fee) }
             }
             Self::Container { gigabytes } => {
                 let stated = of_model.and_then(|price| price.rates.iter().rfind(|rate| rate.kind == Kind::Container));
@@ -64,11 +65,11 @@ impl Price {
     /// The price of input that is also kept for so long.
     fn with_storage(&self, model: &str, seconds: u64) -> Self {
         let storage = self.storage_rate(model, seconds);
-        let of_input = self.rates.iter().filter(|rate| rate.kind == Kind::Input && rate.tier == Tier::Standard);
+        let of_input = self.rates.iter().filter(|rate| rate.kind == Kind::Input && rate.tier == Tier::STANDARD);
         let mut rates = vec![Rate::new(Kind::Input, storage)];
         rates.extend(of_input.map(|rate| Rate { amount: rate.amount.saturating_add(storage), ..*rate }));
 
         let periods = self.periods.iter().map(|(period, price)| (period.clone(), price.with_storage(model, seconds)));
-        Self { rates, periods: periods.collect(), ..Self::flat([], self.request) }
+        Self { rates, periods: periods.collect(), basis: self.basis, ..Self::flat([], self.request) }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{Invalid, Reader};
 use crate::{
-    Protocol,
+    Protocol, catalog,
     json::{Json, Member, repeated, resembles},
-    price::Search,
+    price::{self, Search, Unknown},
 };
 
 const TOOLS_MAX: usize = 4096;
@@ -44,6 +44,7 @@ impl<'a> Reader<'a, '_> {
         if CLIENT_TOOLS.iter().any(|start| kind_text.starts_with(start)) {
             self.hidden += 1024;
         } else if system.is_set() || !is_defined {
+            self.classify_tool(&if is_defined { system.get("name") } else { kind }.text().unwrap_or_default());
             self.content.lacks_bound("a tool that the provider runs");
         }
         // Anthropic's types are a name and a date.
@@ -70,7 +71,16 @@ impl<'a> Reader<'a, '_> {
 
     pub(super) fn hosted_tool(&mut self, name: &str) -> Result<(), Invalid> {
         self.content.lacks_bound("a tool that the provider runs");
+        self.classify_tool(name);
         self.tool_name(name)
+    }
+
+    fn classify_tool(&mut self, kind: &str) {
+        let undated = kind.trim_end_matches(|sign: char| sign.is_ascii_digit() || sign == '_');
+        if !catalog::classified().tools.contains(undated) {
+            self.prompt.options.has_unknown_tool = true;
+            Unknown::Tool(price::cut(kind)).add_to(&mut self.prompt.unknown_tools);
+        }
     }
 
     fn tool_name(&mut self, name: &str) -> Result<(), Invalid> {

@@ -42,14 +42,8 @@ impl Reading {
 
     /// Reads a `usage` or `meta`. Its `tokens` also count Cohere's own template, which is free.
     pub(super) fn billed_units(&mut self, usage: Json<'_>) {
-        let [counts @ .., images, queries] = usage.get("billed_units").pick([
-            "input_tokens",
-            "text_tokens",
-            "image_tokens",
-            "output_tokens",
-            "images",
-            "search_units",
-        ]);
+        let names = ["input_tokens", "text_tokens", "image_tokens", "output_tokens", "images", "search_units"];
+        let [counts @ .., images, queries] = self.unclassified.pick("billed_units", usage.get("billed_units"), names);
         self.units.queries = usage::units(queries).unwrap_or(self.units.queries);
         let Some([input, text, of_images, output]) = usage::tokens(counts) else { return };
 

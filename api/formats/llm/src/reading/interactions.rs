@@ -72,7 +72,7 @@ impl Reading {
     }
 
     fn interaction_usage(&mut self, usage: Json<'_>) {
-        let [counts @ .., of_input, of_cache, of_output, grounding] = usage.pick([
+        let names = [
             "total_input_tokens",
             "total_tool_use_tokens",
             "total_cached_tokens",
@@ -82,7 +82,9 @@ impl Reading {
             "cached_tokens_by_modality",
             "output_tokens_by_modality",
             "grounding_tool_count",
-        ]);
+            "total_tokens",
+        ];
+        let [counts @ .., of_input, of_cache, of_output, grounding, _] = self.unclassified.pick("", usage, names);
         let Some([prompt, tools, cache_read, answer, reasoning]) = usage::tokens(counts) else { return };
 
         for [kind, count] in grounding.items().map(|tool| tool.pick(["type", "count"])) {

@@ -56,7 +56,8 @@ impl Reading {
                 self.units.container_gigabytes = 1
             }
             b"image_generation_call" => increment(&mut self.units.images),
-            _ => {}
+            b"message" | b"reasoning" => {}
+            kind => self.unclassified.item(kind),
         }
     }
 
@@ -64,9 +65,11 @@ impl Reading {
     pub(super) fn responses_tools(&mut self, output: Json<'_>, tools: Json<'_>, tool_usage: Json<'_>) {
         if output.items().next().is_some() {
             self.units = Units::default();
+            self.unclassified.forget_items();
         }
+        self.shows_tool_calls = true;
         output.items().for_each(|item| self.output_item(item));
-        let [images, searches] = tool_usage.pick(["image_gen", "web_search"]);
+        let [images, searches] = self.unclassified.pick("tool_usage", tool_usage, ["image_gen", "web_search"]);
         self.units.searches = usage::units(searches.get("num_requests")).unwrap_or(self.units.searches);
         let usage = usage::of_images(images);
         if usage.is_none() && self.units.images == 0 {

@@ -1,12 +1,12 @@
 //! The usage that providers report, in each of their dialects.
 
-use super::{Reading, keep};
+use super::{Reading, Unclassified, keep};
 use crate::{Endpoint, json::Json, price::Search};
 
 /// No request has more tokens of one kind. A provider that says so is not believed.
-const TOKENS_MAX: u64 = 100_000_000;
+pub(super) const TOKENS_MAX: u64 = 100_000_000;
 /// The same for searches, images and the like.
-pub(super) const UNITS_MAX: u64 = 1000;
+pub(crate) const UNITS_MAX: u64 = 1000;
 const AUDIO_SECONDS_MAX: f64 = 86_400.0;
 
 /// Tokens that a request took.
@@ -149,6 +149,7 @@ struct Counts {
     search: Option<Search>,
     citation_tokens: u64,
     audio_seconds: Option<f64>,
+    unclassified: Unclassified,
 }
 
 impl Counts {
@@ -163,10 +164,13 @@ impl Counts {
                 }
                 b"total_tokens" => counts.total = detail(value),
                 b"prompt_tokens_details" | b"input_tokens_details" | b"input_token_details" => {
-                    value.members().for_each(|member| counts.add_detail(&member.key, member.value));
+                    value
+                        .members()
+                        .for_each(|member| counts.add_detail("input_tokens_details", &member.key, member.value));
                 }
                 b"completion_tokens_details" | b"output_tokens_details" => {
-                    let [reasoning, audio, images] = value.pick(["reasoning_tokens", "audio_tokens", "image_tokens"]);
+                    let names = ["reasoning_tokens", "audio_tokens", "image_tokens", "text_tokens"];
+                    let [reasoning, audio, images, _] = counts.unclassified.pick("output_tokens_details", value, names);
                     usage.reasoning = usage.reasoning.max(detail(reasoning));
                     (usage.audio_output, usage.image_output) = (detail(audio), detail(images));
                     counts.has_modalities = images.is_set();
@@ -175,34 +179,39 @@ impl Counts {
                 b"citation_tokens" => (counts.citation_tokens, counts.is_perplexity) = (detail(value), true),
                 b"search_context_size" => counts.search = Search::of_size(value),
                 b"server_tool_use" | b"server_tool_use_details" | b"server_side_tool_usage_details" => {
-                    let kinds = value.pick(["web_search_requests", "web_search_calls", "x_search_calls"]);
+                    let names = ["web_search_requests", "web_search_calls", "x_search_calls"];
+                    let kinds = counts.unclassified.pick("server_tool_use", value, names);
                     counts.searches = Some(kinds.into_iter().filter_map(units).sum());
                 }
                 b"seconds" | b"prompt_audio_seconds" => counts.audio_seconds = value.number().filter(|it| *it > 0.0),
                 b"cost" | b"estimated_cost" | b"cost_in_usd_ticks" => counts.states_cost = true,
                 b"market_cost" => counts.is_vercel = true,
-                key => counts.add_detail(key, value),
+                key => counts.add_detail("", key, value),
             }
         }
         Some(counts)
     }
 
     /// Takes a member that stands in the details of the input, or beside them.
-    fn add_detail(&mut self, key: &[u8], value: Json<'_>) {
+    fn add_detail(&mut self, parent: &str, key: &[u8], value: Json<'_>) {
         let usage = &mut self.usage;
         let (count, value) = match key {
             b"cached_tokens" | b"prompt_cache_hit_tokens" | b"cache_read_input_tokens" => {
                 (&mut usage.cache_read, value)
             }
             b"cache_write_tokens" | b"cache_creation_input_tokens" => (&mut usage.cache_write, value),
-            b"cache_write_tokens_details" => (&mut usage.cache_write_hour, value.get("ttl_12h_tokens")),
-            b"cache_creation" => (&mut usage.cache_write_hour, value.get("ephemeral_1h_input_tokens")),
+            b"cache_write_tokens_details" => {
+                let names = ["ttl_12h_tokens", "ttl_30m_tokens"];
+                (&mut usage.cache_write_hour, self.unclassified.pick("cache_write_tokens_details", value, names)[0])
+            }
+            b"cache_creation" => (&mut usage.cache_write_hour, written_for_an_hour(value, &mut self.unclassified)),
             b"cache_type" if value.escaped() == Some(b"ephemeral") => return usage.explicit_cache_read = TOKENS_MAX,
             b"audio_tokens" => (&mut usage.audio_input, value),
             b"image_tokens" => (&mut usage.image_input, value),
             b"video_tokens" => (&mut usage.video_input, value),
             b"reasoning_tokens" => (&mut usage.reasoning, value),
-            _ => return,
+            b"text_tokens" => return,
+            _ => return self.unclassified.member(parent, key, value),
         };
         *count = detail(value).max(*count);
     }
@@ -232,6 +241,11 @@ impl Counts {
 /// The tokens of a model that makes images.
 pub(super) fn of_images(usage: Json<'_>) -> Option<Usage> {
     Counts::read(usage)?.reconciled(Endpoint::Images).filter(|usage| usage.output > 0)
+}
+
+/// Reads Anthropic's `cache_creation`.
+fn written_for_an_hour<'a>(creation: Json<'a>, unclassified: &mut Unclassified) -> Json<'a> {
+    unclassified.pick("cache_creation", creation, ["ephemeral_1h_input_tokens", "ephemeral_5m_input_tokens"])[0]
 }
 
 /// Input, cache reads, cache writes, those of them for an hour, and output.
@@ -276,6 +290,7 @@ impl Reading {
         if counts.states_cost {
             self.stated_cost = stated_cost(usage).or(self.stated_cost);
         }
+        self.unclassified.merge(&counts.unclassified);
         self.search = counts.search.or(self.search);
         self.units.searches = counts.searches.unwrap_or(self.units.searches);
         self.units.citation_tokens = counts.citation_tokens;
@@ -307,12 +322,13 @@ impl Reading {
 
     /// Counts are cumulative, and those that an event leaves out stay as they were. Returns whether output was counted.
     pub(super) fn anthropic_usage(&mut self, usage: Json<'_>) -> bool {
-        let counts @ [.., output] = anthropic_counts(usage);
-        let has_output = output.is_set();
-        let Some(mut counts) = tokens(counts).filter(|_| usage.is_object() && (has_output || !self.is_complete)) else {
-            return false;
-        };
-        let [details, iterations, tools, speed, region, costs @ ..] = usage.pick([
+        let names = [
+            "input_tokens",
+            "cache_read_input_tokens",
+            "cache_creation_input_tokens",
+            "cache_creation",
+            "output_tokens",
+            "service_tier",
             "output_tokens_details",
             "iterations",
             "server_tool_use",
@@ -321,14 +337,32 @@ impl Reading {
             "cost",
             "estimated_cost",
             "cost_in_usd_ticks",
-        ]);
+        ];
+        let [input, read, write, creation, output, tier, details, iterations, tools, speed, region, costs @ ..] =
+            self.unclassified.pick("", usage, names);
+        let counts = [input, read, write, written_for_an_hour(creation, &mut self.unclassified), output];
+        let has_output = output.is_set();
+        let Some(mut counts) = tokens(counts).filter(|_| usage.is_object() && (has_output || !self.is_complete)) else {
+            return false;
+        };
+
+        let [searches] = self.unclassified.pick("server_tool_use", tools, ["web_search_requests"]);
+        let [thinking] = self.unclassified.pick("output_tokens_details", details, ["thinking_tokens"]);
+        // A further speed would be priced like a tier.
+        keep(&mut self.tier, if matches!(speed.escaped(), None | Some(b"standard" | b"fast")) { tier } else { speed });
         self.stated_cost = if costs.into_iter().any(Json::is_set) { stated_cost(usage) } else { None };
-        self.units.searches = units(tools.get("web_search_requests")).unwrap_or(self.units.searches);
+        self.units.searches = units(searches).unwrap_or(self.units.searches);
         self.is_fast = speed.escaped().map(|speed| speed == b"fast").or(self.is_fast);
         let is_regional = region.escaped().map(|region| !matches!(region, b"global" | b"not_available" | b""));
         self.is_regional = is_regional.or(self.is_regional);
         self.uncached = if counts[0] > 0 { counts[0] } else { self.uncached };
         counts[0] = self.uncached;
+        for step in iterations.items() {
+            match step.get("type").escaped().unwrap_or_default() {
+                b"message" | b"compaction" => {}
+                kind => self.unclassified.iteration(kind, step),
+            }
+        }
         // The tokens of a compaction are billed, but left out of the other members.
         let compactions = iterations.items().filter(|run| run.get("type").escaped() == Some(b"compaction"));
         let [input, read, write, hour, output] = compactions
@@ -342,7 +376,7 @@ impl Reading {
             cache_write,
             cache_write_hour: hour.max(known.cache_write_hour),
             output: output.max(known.output),
-            reasoning: detail(details.get("thinking_tokens")),
+            reasoning: detail(thinking),
             ..known
         }));
         // llama.cpp can leave out `message_start`.
@@ -351,7 +385,7 @@ impl Reading {
     }
 
     pub(super) fn gemini_usage(&mut self, usage: Json<'_>) {
-        let [counts @ .., total, of_input, of_embedded, of_cache, of_output, tier, traffic] = usage.pick([
+        let names = [
             "promptTokenCount",
             "toolUsePromptTokenCount",
             "cachedContentTokenCount",
@@ -364,7 +398,9 @@ impl Reading {
             "candidatesTokensDetails",
             "serviceTier",
             "trafficType",
-        ]);
+        ];
+        let [counts @ .., total, of_input, of_embedded, of_cache, of_output, tier, traffic] =
+            self.unclassified.pick("", usage, names);
         keep(&mut self.tier, tier);
         keep(&mut self.tier, traffic);
         let Some([prompt, tools, cache_read, answer, reasoning]) = tokens(counts) else { return };
@@ -405,13 +441,15 @@ impl Reading {
     }
 
     pub(super) fn converse_usage(&mut self, usage: Json<'_>) {
-        let [counts @ .., details] = usage.pick([
+        let names = [
             "inputTokens",
             "cacheReadInputTokens",
             "cacheWriteInputTokens",
             "outputTokens",
             "cacheDetails",
-        ]);
+            "totalTokens",
+        ];
+        let [counts @ .., details, _] = self.unclassified.pick("", usage, names);
         let cache_write_hour = share(details, "ttl", "1h", "inputTokens");
         self.report(of_bedrock(counts).filter(|_| counts[3].is_set()).map(|usage| Usage { cache_write_hour, ..usage }));
     }

@@ -1,20 +1,22 @@
 //! The usage and the end of a response or transcription in a voice conversation.
 
 use super::{
-    Reading, Usage, keep,
+    Reading, Unclassified, Usage, keep,
     usage::{share, tokens},
 };
 use crate::{Endpoint, json::Json};
 
 /// The details of the input include what was cached.
-fn realtime_usage(usage: Json<'_>) -> Option<Usage> {
+fn realtime_usage(usage: Json<'_>, unclassified: &mut Unclassified) -> Option<Usage> {
     let [counts @ .., of_input, of_output] =
-        usage.pick(["input_tokens", "output_tokens", "input_token_details", "output_token_details"]);
+        unclassified.pick("", usage, ["input_tokens", "output_tokens", "input_token_details", "output_token_details"]);
     let [input, output] = tokens(counts).filter(|_| counts.into_iter().all(Json::is_set))?;
-    let [audio, images, cache_read] = tokens(of_input.pick(["audio_tokens", "image_tokens", "cached_tokens"]))?;
+    let [audio, images, cache_read] =
+        tokens(unclassified.pick("input_token_details", of_input, ["audio_tokens", "image_tokens", "cached_tokens"]))?;
     let [audio_cache_read, image_cache_read] =
         tokens(of_input.get("cached_tokens_details").pick(["audio_tokens", "image_tokens"]))?;
-    let [audio_output, reasoning] = tokens(of_output.pick(["audio_tokens", "reasoning_tokens"]))?;
+    let [audio_output, reasoning] =
+        tokens(unclassified.pick("output_token_details", of_output, ["audio_tokens", "reasoning_tokens"]))?;
 
     Some(Usage {
         input,
@@ -45,9 +47,10 @@ impl Reading {
         self.finish(details.get("reason"));
         self.finish(status);
         self.fail(details.get("error"));
+        self.shows_tool_calls = true;
         output.items().for_each(|item| self.output_item(item));
 
-        let reported = [beside, usage].map(realtime_usage);
+        let reported = [beside, usage].map(|usage| realtime_usage(usage, &mut self.unclassified));
         reported.into_iter().for_each(|usage| self.report(usage));
         // Zeros are true only of a response that was stopped before it said anything.
         let was_stopped = !self.has_content && status.escaped() != Some(b"completed");

@@ -48,14 +48,14 @@ fn cost_at(provider: &str, price: Option<&Price>, path: &str, request: Value, re
     let prompt = &read(path, request).unwrap();
     let reading = Reading::of_whole(route(path).endpoint, response.to_string().as_bytes());
     let quote = Quote { prompt, provider: Provider::named(provider), model: "m", price, facts: &Facts::default() };
-    let price_of = |model: &str| match model {
+    let price_of = |model: &str, _| match model {
         "served" => Some(Arc::new(self::price(json!({ "output_cost_per_image_token": 1e-4 })))),
         "low/1024-x-1536/served" => {
             Some(Arc::new(entry(&json!({ "mode": "image_generation", "input_cost_per_image": 0.016 }))))
         }
         _ => None,
     };
-    quote.cost(&reading.usage.unwrap_or_default(), &reading, prompt.options, MONDAY, price_of)
+    quote.cost(&reading.usage.unwrap_or_default(), &reading, prompt.options, MONDAY, price_of).amount
 }
 
 #[track_caller]

@@ -25,5 +25,6 @@ mod robust;
 mod routes;
 mod streams;
 mod support;
+mod unknown;
 mod usage;
 mod voice;

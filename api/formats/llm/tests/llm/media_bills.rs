@@ -42,7 +42,7 @@ fn costs(name: &str, prompt: &Prompt, reading: &Reading) -> [u64; 2] {
     let known = Tables::default().describe(&Site::new(provider, "", ""), model);
     let quote = Quote { prompt, provider, model, price: known.price.as_ref().map(|it| &*it.0), facts: &known.facts };
     let usage = reading.usage.or(quote.media_usage(reading)).unwrap();
-    [quote.media_cost(), quote.cost(&usage, reading, prompt.options, 0, |_| None)].map(Option::unwrap)
+    [quote.media_cost(), quote.cost(&usage, reading, prompt.options, 0, |_, _| None).amount].map(Option::unwrap)
 }
 
 fn reading(endpoint: Endpoint, response: &Value) -> Reading {

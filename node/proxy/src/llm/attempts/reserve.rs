@@ -20,7 +20,8 @@ impl Attempts {
             &mut self.plan,
             recognized.endpoint,
             self.route.llm.as_ref().and_then(|service| service.output_max()),
-        )?;
+        )
+        .map_err(|why| why.refuse(&self.call))?;
         self.call.meter.0.borrow_mut().account =
             Some(Account::new(&self.proxy, &self.route, &self.exchange, &self.call, &self.plan));
         // The wait leaves the model some of its `timeout`.

@@ -174,7 +174,8 @@ impl Checker<'_> {
             }
             (false, Some(_)) => {}
         }
-        budgets::prepare(&mut plan, recognized.endpoint, route.llm.as_ref().and_then(|service| service.output_max()))?;
+        budgets::prepare(&mut plan, recognized.endpoint, route.llm.as_ref().and_then(|service| service.output_max()))
+            .map_err(|why| why.refuse(&self.files.call))?;
         // OpenAI takes one model in a file, so `choose` must not spread its lines over the targets of one account.
         let home = self.home.and_then(|home| plan.candidates.iter().position(|it| Arc::ptr_eq(&it.target, home)));
         plan.candidates = vec![plan.candidates.swap_remove(home.unwrap_or_default())];

@@ -5,7 +5,7 @@ use octelium_api::core::service::spec::config::llm::plugin::token_rate_limit::Sc
 use octelium_llm::{
     Endpoint, Reading, Usage,
     catalog::Feature,
-    price::{Options, Quote},
+    price::{Cost, Options, Purpose, Quote},
 };
 use tokio::time::Instant;
 
@@ -25,8 +25,8 @@ const TOKENS_MAX: u64 = 100_000_000;
 /// What usage and all budgets are charged for an attempt.
 pub(super) struct Charge {
     pub usage: Usage,
-    /// In millionths of a dollar; `None` without a price.
-    pub cost: Option<u64>,
+    pub cost: Cost,
+    /// How the usage is known.
     pub state: State,
     pub coverage: crate::llm::plan::Coverage,
 }
@@ -102,7 +102,7 @@ impl Estimator<'_> {
             if prompt.is_stream { TOKENS_AHEAD } else { self.maximum().unwrap_or_else(|| self.default_output()) };
         let mut charge = self.charge_for(ahead.saturating_mul(self.choices()).saturating_add(2 * so_far));
         if self.reading.usage.is_none() && self.limits().any(|limit| limit.budget.is_ceiling && limit.is_money()) {
-            charge.cost = self.quote().bound(charge.usage.input, charge.usage.output, prompt.options.dearest());
+            charge.cost.amount = self.quote().bound(charge.usage.input, charge.usage.output, prompt.options.dearest());
         }
         charge
     }
@@ -180,17 +180,23 @@ impl Estimator<'_> {
         let is_native = candidate.provider.protocol == account.protocol
             && self.translated.is_none_or(|endpoint| endpoint == account.endpoint);
         let options = if is_native { account.prompt.options } else { Options::default() };
-        let price_of = |model: &str| candidate.target.price_of_other(model, account.route.llm.as_deref()?);
-        let cost = self.quote().cost(&usage, self.reading, options, account.unix, price_of);
+        let price_of = |model: &str, purpose: Option<Purpose>| {
+            let purpose = purpose.unwrap_or_else(|| Purpose::of(account.endpoint, account.prompt.media.as_ref()));
+            candidate.target.price_of_other(model, purpose, account.route.llm.as_deref()?)
+        };
         // The response may state a cost, or name a model that has one.
-        let cost = if candidate.target.is_free() { Some(0) } else { cost };
+        let mut cost = match candidate.target.is_free() {
+            true => Cost { amount: Some(0), ..Cost::default() },
+            false => self.quote().cost(&usage, self.reading, options, account.unix, price_of),
+        };
         let coverage = candidate.coverage.clone();
-        if cost.is_some() || !self.limits().any(|limit| limit.is_money() && coverage.has(limit)) {
+        if cost.amount.is_some() || !self.limits().any(|limit| limit.is_money() && coverage.has(limit)) {
             return Charge { usage, cost, state, coverage };
         }
         // A budget has admitted the request because its provider states costs, and this response has none.
         let state = if state == State::Complete { State::Partial } else { state };
-        Charge { usage, cost: self.quote().most(usage.input, usage.output), state, coverage }
+        cost.amount = self.quote().most(usage.input, usage.output);
+        Charge { usage, cost, state, coverage }
     }
 
     /// Whether the cost is known without the tokens.

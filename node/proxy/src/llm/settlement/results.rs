@@ -13,7 +13,7 @@ use octelium_llm::{
     Endpoint, Prompt, Protocol, Reading, Recognized, Usage,
     batch::{Outcome, Results},
     model::Facts,
-    price::{Options, Price, Quote},
+    price::{Cost, Options, Price, Purpose, Quote},
 };
 use tokio::time::timeout;
 
@@ -36,23 +36,37 @@ struct Pricing<'a> {
     model: &'a str,
     price: Option<Arc<Price>>,
     facts: Facts,
+    purpose: Purpose,
     is_batch: bool,
 }
 
 impl<'a> Pricing<'a> {
-    fn of(provider: &'a Provider, part: &'a Part, is_batch: bool) -> Option<Self> {
+    fn of(provider: &'a Provider, part: &'a Part, endpoint: Endpoint, is_batch: bool) -> Option<Self> {
         let target = provider.target_for(&part.model, &part.target_model)?;
-        let (price, facts) = target.describe(&part.target_model, provider.route.llm.as_deref());
+        let service = provider.route.llm.as_deref();
+        let purpose = Purpose::of(endpoint, None);
+        let (price, facts) = target.describe(&part.target_model, service);
+        let price = price.or_else(|| Some(target.estimate(&part.target_model, purpose, &service?.prices)?.price));
         let model = target.base_model.as_deref().unwrap_or(&part.target_model);
-        Some(Self { provider, target, model, price: price.map(|price| rate(price, target, is_batch)), facts, is_batch })
+        Some(Self {
+            provider,
+            target,
+            model,
+            price: price.map(|price| rate(price, target, is_batch)),
+            facts,
+            purpose,
+            is_batch,
+        })
     }
 
-    fn cost(&self, reading: &Reading, unix: i64) -> Option<u64> {
-        let Self { provider, target, model, price, facts, is_batch } = self;
-        let price_of =
-            |other: &str| Some(rate(target.price_of_other(other, provider.route.llm.as_deref()?)?, target, *is_batch));
+    fn cost(&self, reading: &Reading, unix: i64) -> Option<Cost> {
+        let Self { provider, target, model, price, facts, purpose, is_batch } = self;
+        let price_of = |other: &str, own: Option<Purpose>| {
+            let price = target.price_of_other(other, own.unwrap_or(*purpose), provider.route.llm.as_deref()?)?;
+            Some(rate(price, target, *is_batch))
+        };
         let quote = Quote { prompt: &Prompt::default(), provider: target.known, model, price: price.as_deref(), facts };
-        quote.cost(&reading.usage?, reading, Options::default(), unix, price_of)
+        Some(quote.cost(&reading.usage?, reading, Options::default(), unix, price_of))
     }
 }
 
@@ -87,8 +101,11 @@ impl<'a> Tally<'a> {
         let output = pending.output_max.min((seconds + 1) * TOKENS_PER_SECOND);
         reading.usage.get_or_insert(Usage { input: part.estimate.input_tokens, output, ..Usage::default() });
         let unix = pending.created_unix_nanos / SECOND_NANOS;
-        let mut used =
-            charge(part, &reading, Pricing::of(provider, part, false).and_then(|it| it.cost(&reading, unix)));
+        let mut used = charge(
+            part,
+            &reading,
+            Pricing::of(provider, part, Endpoint::Responses, false).and_then(|it| it.cost(&reading, unix)),
+        );
         if is_estimated {
             (used.estimated_requests, used.estimated_micro_dollars) = (1, used.micro_dollars);
         }
@@ -97,7 +114,7 @@ impl<'a> Tally<'a> {
 
     pub async fn read(&mut self, provider: &Provider, mut body: Body) -> Result<(), Error> {
         let Pending { parts, number, created_unix_nanos, .. } = self.pending;
-        let pricings: Vec<_> = parts.iter().map(|part| Pricing::of(provider, part, true)).collect();
+        let pricings: Vec<_> = parts.iter().map(|part| Pricing::of(provider, part, self.endpoint, true)).collect();
         let places = parts.iter().enumerate().flat_map(|(place, part)| part.hashes.iter().map(move |it| (*it, place)));
         let places: HashMap<_, _> = places.collect();
         let largest = parts.iter().position(|part| part.hashes.is_empty()).unwrap_or(0);
@@ -129,10 +146,12 @@ impl<'a> Tally<'a> {
     }
 }
 
-fn charge(part: &Part, reading: &Reading, cost: Option<u64>) -> Sums {
+fn charge(part: &Part, reading: &Reading, cost: Option<Cost>) -> Sums {
     let Some(usage) = reading.usage.filter(|_| !reading.lacks_input) else { return estimated(part, 1) };
     let exact = |micro_dollars, unpriced| Sums { micro_dollars, unpriced_requests: Some(unpriced), ..Sums::default() };
-    let money = match cost {
+    let Cost { amount, is_estimated, .. } = cost.unwrap_or_default();
+    let money = match amount {
+        Some(cost) if is_estimated => Sums { estimated_requests: 1, estimated_micro_dollars: cost, ..exact(cost, 0) },
         Some(cost) => exact(cost, 0),
         None if part.estimate.unpriced_requests > Some(0) => exact(0, 1),
         // The model has lost its price since.

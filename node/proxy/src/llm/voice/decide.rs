@@ -66,7 +66,7 @@ impl Decider {
             let cause = "the Service would now send this to another target; connect again";
             return Err(Rejection::new(Code::ModelUnknown, cause));
         }
-        allowed.prepared()
+        allowed.prepared(&self.call)
     }
 
     /// Decides about the model that transcribes the caller's speech.
@@ -83,7 +83,7 @@ impl Decider {
         if self.is_by_time() {
             allowed.plan.limits.clear();
         }
-        allowed.prepared()
+        allowed.prepared(&self.call)
     }
 
     /// The plan has only candidates at the connected provider, and perhaps none.
@@ -118,10 +118,10 @@ impl Decider {
 
 impl Allowed {
     /// Refuses what its budgets can't count, and finds its maximum of output.
-    fn prepared(mut self) -> Result<Self, Rejection> {
+    fn prepared(mut self, handshake: &Call) -> Result<Self, Rejection> {
         let output_max = self.route.llm.as_ref().and_then(|service| service.output_max());
         self.plan.candidates.truncate(1);
-        budgets::prepare(&mut self.plan, Endpoint::Realtime, output_max)?;
+        budgets::prepare(&mut self.plan, Endpoint::Realtime, output_max).map_err(|why| why.refuse(handshake))?;
         Ok(self)
     }
 
@@ -226,8 +226,8 @@ pub(super) fn within(session: &Prompt, mut message: Prompt) -> Result<Prompt, Re
 
     let Prompt { output_max, items, images, estimate, bound, .. } = message;
     let prompt = Prompt { output_max, items, images, estimate, bound, ..session.clone() };
-    let Prompt { tools, tool_bytes_max, options, .. } = message;
-    Ok(if tools.is_empty() { prompt } else { Prompt { tools, tool_bytes_max, options, ..prompt } })
+    let Prompt { tools, tool_bytes_max, options, unknown_tools, .. } = message;
+    Ok(if tools.is_empty() { prompt } else { Prompt { tools, tool_bytes_max, options, unknown_tools, ..prompt } })
 }
 
 /// The remedy comes first, since a Close has room for only 123 bytes.

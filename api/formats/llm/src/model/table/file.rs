@@ -117,7 +117,7 @@ impl Table {
                 provider_of(&key, entry).or_else(|| built_in().get(&key).filter(|_| !named.is_set())?.provider)?;
             Some(read(key, entry, provider))
         });
-        let table = Self { entries: built_in().iter().map(copy).collect(), rules: None }.with(models);
+        let table = Self { entries: built_in().iter().map(copy).collect(), ..Self::default() }.with(models);
         let aliases = aliases
             .into_iter()
             .filter_map(|(key, text, model)| Some(read(key, Json::new(&text), table.get(&model)?.provider?)));

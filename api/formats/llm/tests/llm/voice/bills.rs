@@ -35,7 +35,8 @@ fn costs(name: &str, work: Work, script: &str) -> Vec<Cost> {
         match event {
             Event::Began(key, own) if own == work => keys.push(key),
             Event::Ended(key, reading) if keys.contains(&key) => {
-                let cost = quote.cost(&reading.usage.unwrap(), &reading, prompt.options, 0, |_| None).unwrap();
+                let cost =
+                    quote.cost(&reading.usage.unwrap(), &reading, prompt.options, 0, |_, _| None).amount.unwrap();
                 costs.push(if reading.is_usage_final { Reported(cost) } else { Estimated(cost) });
             }
             _ => {}
