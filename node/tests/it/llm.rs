@@ -14,6 +14,7 @@ mod counts;
 mod endpoints;
 #[cfg(all(feature = "ext-proc", feature = "lua"))]
 mod entrances;
+mod estimates;
 mod expressions;
 mod fallback;
 mod further;

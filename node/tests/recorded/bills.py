@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Iterator
-from copy import deepcopy
+from copy import copy, deepcopy
 from datetime import UTC, datetime
 from functools import cache
 from types import SimpleNamespace
@@ -160,6 +160,11 @@ def is_search(item: Json) -> bool:
 
 def corrected(recording: Recording, body: Json, moment: datetime) -> Iterator[tuple[str, float | None]]:
     """What the tables are known to miss in this response, and a table's figure once it is told."""
+    answered = body.get("modelVersion", body["model"]).removeprefix("models/")
+    if not answered.startswith(recording.model):
+        served = copy(recording)
+        served.model = answered
+        yield "they price an alias, although a dearer model has answered", by_litellm(served, body, moment)
     if any(map(is_search, items(body))):
         yield "LiteLLM bills opened pages, and `web_search` at the fee of its preview", by_genai_prices(recording, body)
     if any(item["type"] == "image_generation_call" for item in items(body)):

@@ -61,6 +61,15 @@ def is_close(cost: float, expected: float | None) -> bool:
     return expected is not None and abs(cost - expected) <= max(expected / 100, 1.001e-6)
 
 
+def unlisted_part(recording: Recording) -> str | None:
+    """What the gateway rightly estimates, even with today's table."""
+    if recording.provider != "bedrock":
+        return None
+    if b"nova_code_interpreter" in recording.request.body:
+        return "Nova's code interpreter"
+    return "Nova Micro's flex tier" if "nova-micro" in recording.model and b'"flex"' in recording.response.body else None
+
+
 def compare_cost(recording: Recording, result: Result, moment: datetime) -> Outcome:
     cost = dollars(result, "charged")
     if cost != int(result.record.get("cost", 0)) / 1e6:
@@ -71,8 +80,12 @@ def compare_cost(recording: Recording, result: Result, moment: datetime) -> Outc
         return Outcome("not compared: the recording has no usage, so the charge is an estimate", f"{cost} {result.record.get('usage')}")
     tables = {"LiteLLM": bills.by_litellm(recording, body, moment), "genai-prices": bills.by_genai_prices(recording, body)}
     detail = f"{cost}, {tables}, {recording.content.usage}"
-    if result.record.get("usage", {}).get("state") != "COMPLETE" and not recording.is_error:
-        return fault("the usage wasn't read", detail)
+    state = result.record.get("usage", {}).get("state")
+    if state == "ESTIMATED" and (part := unlisted_part(recording)):
+        is_cautious = all(cost >= expected for expected in tables.values() if expected is not None)
+        return Outcome(f"estimated: neither table has a price for {part}", detail) if is_cautious else fault("a low estimate", detail)
+    if state != "COMPLETE" and not recording.is_error:
+        return fault("the usage wasn't read, or a known part is taken for unknown", detail)
     known = [name for name, expected in tables.items() if expected is not None]
     agreeing = [name for name in known if is_close(cost, tables[name])]
     if not known:

@@ -155,6 +155,24 @@ async fn a_lent_key_counts_for_the_company_at_the_companys_prices() {
 }
 
 #[tokio::test]
+async fn only_the_company_lets_a_lent_key_be_charged_at_an_estimate() {
+    let gateway = &Gateway::serving(json!({})).await;
+    let lent = json!({ "lentSecrets": [{ "name": "openai-key", "origins": [gateway.openai.url()] }] });
+    let red = lead_of(gateway, "red", lent).await;
+    let models = json!([{ "name": "qwen*", "targets": [{ "config": "oai" }] }]);
+    let estimating = json!({ "models": models, "estimatePrices": true });
+    red.apply(&models_of_red(gateway, &["oai"], estimating.clone())).await;
+    let ask = chat("qwen3-32b").max(50).by(&key(&red, "bot.red", json!({})).await.unwrap()).at("ai.red");
+    gateway.apply(&[monthly("company", json!({}))]).await;
+    assert_eq!(gateway.ask(&ask).await.code(), "UNPRICED");
+
+    gateway.apply(&[gateway.service("ai", estimating)]).await;
+    red.apply(&models_of_red(gateway, &["oai"], json!({ "models": models }))).await;
+    ok(gateway, &ask).await;
+    assert_eq!(spent(&gateway.api, &["company"]).await, ["0.0035"]);
+}
+
+#[tokio::test]
 async fn a_team_replaces_a_groups_total_and_not_a_persons_cap() {
     let gateway = &Gateway::serving(json!({})).await;
     let shares = json!([{ "name": "ai", "models": ["gpt-*"] }]);

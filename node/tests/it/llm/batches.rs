@@ -30,7 +30,8 @@ impl Setup {
     async fn start(window_seconds: u64) -> Self {
         let (gateway, (account, fault)) =
             (Gateway::start().await, Account::with_faults(Duration::from_secs(window_seconds)).await);
-        let providers = json!([{ "type": "AZURE", "url": account.url(), "fromSecret": "openai-key" }]);
+        let providers =
+            json!([{ "type": "AZURE", "url": account.url(), "fromSecret": "openai-key", "estimatePrices": true }]);
         gateway.apply(&[account.serve(gateway.service("ai", json!({ "providers": providers })))]).await;
         Self { gateway, account, fault }
     }
@@ -83,6 +84,17 @@ async fn files_that_appear_after_the_end_are_charged_and_served() {
         assert_eq!(setup.json(get("ai", &format!("{file}/content"))).await["custom_id"], "r0");
     }
     assert_eq!(setup.charged().await, (1, 0));
+}
+
+#[tokio::test]
+async fn the_results_of_a_model_without_a_price_are_estimates() {
+    let setup = Setup::start(86_400).await;
+    for model in ["azure/gpt-5-mini", "azure/gpt-99"] {
+        let batch = setup.run(chat(model)).await;
+        setup.account.finish();
+        assert_eq!(setup.json(batch).await["status"], "completed");
+    }
+    assert_eq!(setup.charged().await, (2, 1));
 }
 
 #[tokio::test]

@@ -287,7 +287,8 @@ async fn a_ceiling_reserves_at_most_the_context_window() {
     for ask in [&with_pdf, &ask.saying(&"word".repeat(200_000))] {
         let answer = gateway.ask(ask).await;
         assert_eq!(answer.status, 200, "{}", answer.text());
-        assert_has(&gateway.info(&answer).await["budgets"][0], json!({ "reserved": 201_000, "charged": 600 }));
+        // All of the window may be written to the cache for an hour, at twice the rate for input.
+        assert_has(&gateway.info(&answer).await["budgets"][0], json!({ "reserved": 401_000, "charged": 600 }));
         let enlarged = ask.call(&gateway.ann).header("anthropic-beta", "context-1m-2025-08-07");
         assert_eq!(gateway.call(enlarged).await.short(), (429, "BUDGET_EXCEEDED"));
     }
