@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes models.json and sources.txt from the installed packages litellm and genai-prices.
+"""Writes models.json, sources.txt and date.txt from the installed packages litellm and genai-prices.
 
 The gateway relies on the layout: one model on each line, and `litellm_provider` as its first member.
 """
@@ -167,7 +167,10 @@ def main() -> None:
         fill_gaps(table, provider)
     lines = (f"{json.dumps(key)}:{json.dumps(table[key], separators=(',', ':'))}" for key in sorted(table))
     (HERE / "models.json").write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
-    sources = (f"{name} {importlib.metadata.version(name)}\n" for name in ("LiteLLM", "genai-prices"))
+    sources = [f"{name} {importlib.metadata.version(name)}\n" for name in ("LiteLLM", "genai-prices")]
+    # The same table doesn't get younger by being written again.
+    if not (HERE / "sources.txt").read_text(encoding="utf-8").startswith(sources[0]):
+        (HERE / "date.txt").write_text(f"{datetime.datetime.now(datetime.UTC).date()}\n", encoding="utf-8")
     (HERE / "sources.txt").write_text("".join(sources), encoding="utf-8")
 
 

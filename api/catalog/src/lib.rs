@@ -20,7 +20,9 @@ pub static MODELS: &str = include_str!("../models/models.json");
 pub static MEMBERS: &str = include_str!("../models/members.txt");
 /// The packages from which the models were taken, with their versions.
 pub static SOURCES: &str = include_str!("../models/sources.txt");
-/// What those lack or have wrong.
+/// The day on which LiteLLM's table was taken, like `2026-12-28`.
+pub static DATE: &str = include_str!("../models/date.txt").trim_ascii();
+/// What those packages lack or have wrong.
 pub static CORRECTIONS: [&str; 2] =
     [include_str!("../corrections/prices.json"), include_str!("../corrections/parameters.json")];
 /// What holds for more than one model. A loaded table may add to it, in its member `octelium_rules`.

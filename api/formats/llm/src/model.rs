@@ -14,7 +14,7 @@ pub use self::{
     relatives::Estimate,
     rules::{Beta, Betas, Rules},
     site::Site,
-    table::{BYTES_MAX, Entry, Invalid, Source, Table, built_in},
+    table::{BYTES_MAX, Entry, Holding, Invalid, Jump, Source, Table, built_in, stated_date},
 };
 pub(crate) use self::{names::undated, relatives::is_same_model};
 use crate::json::Json;

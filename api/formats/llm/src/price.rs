@@ -6,6 +6,7 @@
 
 mod batch;
 mod entry;
+mod jump;
 mod media;
 mod own;
 mod period;

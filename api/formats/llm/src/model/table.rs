@@ -1,14 +1,18 @@
 //! Tables of models in LiteLLM's format. An entry stays text until it is first needed.
 
+mod age;
 mod corrections;
 mod entry;
 mod file;
+mod hold;
 
 use std::{borrow::Cow, collections::HashMap, sync::LazyLock};
 
 pub use self::{
+    age::stated_date,
     entry::{Entry, Source},
     file::{BYTES_MAX, Invalid},
+    hold::{Holding, Jump},
 };
 use super::{Rules, relatives::Relatives};
 use crate::{

@@ -11,6 +11,7 @@ mod end_users;
 mod failures;
 mod forms;
 mod json;
+mod loads;
 mod media_bills;
 mod models;
 mod overrides;

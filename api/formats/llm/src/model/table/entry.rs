@@ -92,7 +92,7 @@ impl Entry {
         Json::new(&self.text)
     }
 
-    fn corrected(&self) -> Cow<'_, [u8]> {
+    pub(super) fn corrected(&self) -> Cow<'_, [u8]> {
         let corrected = (self.source != Source::Config).then(|| corrections::apply(&self.key, self.json()));
         corrected.flatten().map_or(Cow::Borrowed(&*self.text), Cow::Owned)
     }

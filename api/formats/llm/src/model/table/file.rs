@@ -45,6 +45,8 @@ pub enum Invalid {
     NoPrice { model: String, member: String },
     #[error("it has no price at a known provider; each entry needs a `litellm_provider`, such as `openai`")]
     Empty,
+    #[error("it changes the price of `{0}` in a way that can't be held back")]
+    Unheld(String),
 }
 
 impl Table {
@@ -138,7 +140,7 @@ impl Table {
     }
 }
 
-fn without_mark(bytes: &[u8]) -> &[u8] {
+pub(super) fn without_mark(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
 }
 
