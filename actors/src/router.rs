@@ -50,7 +50,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use octelium_consensus::{SealingKey, State, Stored};
+use octelium_consensus::{SealingKey, State, Stored, seal::head, state::keyspace};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 pub use cors::Cors;
@@ -60,6 +60,7 @@ pub use health_check::HealthCheck;
 pub use hosts::Hosts;
 pub use listeners::{Listener, Port, Ports};
 pub use matching::Located;
+use models::tables::Prices;
 pub use octelium_plugins::warnings as plugin_warnings;
 pub use retry::Retry;
 pub use route::{Access, Body, Choice, ConfigRule, Delivery, EffectiveConfig, Route, Scheme, Tls, Upstream};
@@ -215,6 +216,22 @@ pub struct OwnState {
     args: Args,
     seen: Arc<State>,
     table: Table,
+    /// The loaded table of prices, and the head of its record. It stays open even while no Service needs it.
+    prices: Option<(Vec<u8>, Prices)>,
+}
+
+impl OwnState {
+    /// Opens a new table of prices away from the threads that run Raft.
+    async fn open_prices(&mut self, state: &Arc<State>) {
+        match state.key(keyspace::PRICES).map(|sealed| head(sealed)) {
+            None => self.prices = None,
+            Some(new) if self.prices.as_ref().is_some_and(|(known, _)| known == new) => {}
+            Some(new) => {
+                let opened = Prices::open_ahead(state.clone(), self.table.upstreams()).await;
+                self.prices = Some((new.to_vec(), opened));
+            }
+        }
+    }
 }
 
 impl Actor for RouterActor {
@@ -227,7 +244,7 @@ impl Actor for RouterActor {
         let domain = args.view.load().domain.clone();
         let table = Table::build(&domain, args.policy_cache.clone(), &seen, args.sealing.clone());
         args.view.publish(table.view(), seen.index());
-        Ok(OwnState { args, seen, table })
+        Ok(OwnState { args, seen, table, prices: None })
     }
 
     async fn post_start(&self, myself: ActorRef<Msg>, state: &mut OwnState) -> Result<(), ActorProcessingErr> {
@@ -239,6 +256,7 @@ impl Actor for RouterActor {
         match msg {
             Msg::Follow(reply) => {
                 let newer = state.args.feed.borrow_and_update().clone();
+                state.open_prices(&newer).await;
                 state.table.follow(&state.seen, &newer);
                 state.args.view.publish(state.table.view(), newer.index());
                 state.seen = newer;

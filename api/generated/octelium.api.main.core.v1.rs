@@ -18038,6 +18038,9 @@ pub mod cluster_config {
         /// it. From 300000 to 100000000. Default: 2000000. Since level 22.
         #[prost(uint32, tag = "10004")]
         pub max_usage_rows: u32,
+        /// Keeps the prices of models current. Changing it takes the right to call `LoadPrices`. Since level 29.
+        #[prost(message, optional, tag = "10005")]
+        pub prices: ::core::option::Option<spec::Prices>,
     }
     /// Nested message and enum types in `Spec`.
     pub mod spec {
@@ -19562,6 +19565,24 @@ pub mod cluster_config {
             }
             fn type_url() -> ::prost::alloc::string::String {
                 "/octelium.api.main.core.v1.ClusterConfig.Spec.Archive".into()
+            }
+        }
+        /// Where newer prices of models come from.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Prices {
+            /// A table in the format of LiteLLM's `model_prices_and_context_window.json`, which the leader loads daily. It needs https, except
+            /// on loopback. Whoever may read the ClusterConfig sees it, but events and logs show only its host.
+            #[prost(string, tag = "1")]
+            pub url: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for Prices {
+            const NAME: &'static str = "Prices";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.ClusterConfig.Spec.Prices".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.ClusterConfig.Spec.Prices".into()
             }
         }
     }
@@ -22941,6 +22962,10 @@ pub mod event {
         CapacityLow = 17,
         /// A selector names a model, tool, operation or host that is gone, so it no longer binds that. Since level 27.
         SelectorUnmatched = 18,
+        /// The table of prices is 90 days old, is older than the built-in one, or can't be refreshed. Since level 29.
+        PricesOutdated = 21,
+        /// A loaded table has prices that fall to zero or move tenfold, which wait for an administrator. Since level 29.
+        PricesHeld = 22,
     }
     impl Type {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -22968,6 +22993,8 @@ pub mod event {
                 Self::DataLost => "DATA_LOST",
                 Self::CapacityLow => "CAPACITY_LOW",
                 Self::SelectorUnmatched => "SELECTOR_UNMATCHED",
+                Self::PricesOutdated => "PRICES_OUTDATED",
+                Self::PricesHeld => "PRICES_HELD",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -22992,6 +23019,8 @@ pub mod event {
                 "DATA_LOST" => Some(Self::DataLost),
                 "CAPACITY_LOW" => Some(Self::CapacityLow),
                 "SELECTOR_UNMATCHED" => Some(Self::SelectorUnmatched),
+                "PRICES_OUTDATED" => Some(Self::PricesOutdated),
+                "PRICES_HELD" => Some(Self::PricesHeld),
                 _ => None,
             }
         }

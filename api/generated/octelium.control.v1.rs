@@ -5567,6 +5567,9 @@ pub struct ListPricesRequest {
     /// Only models whose name has this text.
     #[prost(string, tag = "2")]
     pub model: ::prost::alloc::string::String,
+    /// Lists no prices, and only describes the cluster's table.
+    #[prost(bool, tag = "3")]
+    pub only_table: bool,
 }
 impl ::prost::Name for ListPricesRequest {
     const NAME: &'static str = "ListPricesRequest";
@@ -5586,6 +5589,9 @@ pub struct ListPricesResponse {
     /// Whether there are more than these.
     #[prost(bool, tag = "2")]
     pub is_truncated: bool,
+    /// The cluster's table. Unset for a caller who sees only teams' Services.
+    #[prost(message, optional, tag = "3")]
+    pub table: ::core::option::Option<PriceTable>,
 }
 impl ::prost::Name for ListPricesResponse {
     const NAME: &'static str = "ListPricesResponse";
@@ -5597,6 +5603,124 @@ impl ::prost::Name for ListPricesResponse {
         "/octelium.control.v1.ListPricesResponse".into()
     }
 }
+/// Where the cluster's prices are from, and how old they are.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PriceTable {
+    /// A sentence with its source, date and age.
+    #[prost(string, tag = "1")]
+    pub summary: ::prost::alloc::string::String,
+    /// Like `2026-12-28`. It is that of the built-in table, unless a whole public table is loaded.
+    #[prost(string, tag = "2")]
+    pub date: ::prost::alloc::string::String,
+    /// What `date` means.
+    #[prost(enumeration = "price_table::Dating", tag = "3")]
+    pub dating: i32,
+    /// The days since `date`.
+    #[prost(uint32, tag = "4")]
+    pub age_days: u32,
+    /// The host of the ClusterConfig's `spec.prices.url`; empty if it has none.
+    #[prost(string, tag = "5")]
+    pub refresh_host: ::prost::alloc::string::String,
+    /// When that URL was last tried; unset before the first attempt has ended.
+    #[prost(message, optional, tag = "6")]
+    pub refreshed_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// Why that attempt failed, if it did.
+    #[prost(string, tag = "7")]
+    pub refresh_error: ::prost::alloc::string::String,
+    /// The changes that wait for an administrator. At most 1,000.
+    #[prost(message, repeated, tag = "8")]
+    pub held: ::prost::alloc::vec::Vec<HeldPrice>,
+    /// How many models wait.
+    #[prost(uint32, tag = "9")]
+    pub held_count: u32,
+    /// What needs attention, each with the command for it.
+    #[prost(string, repeated, tag = "10")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `PriceTable`.
+pub mod price_table {
+    /// What a date means.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Dating {
+        /// No table has it.
+        Unset = 0,
+        /// The day on which the built-in table was taken from its source.
+        BuiltIn = 1,
+        /// The file's own member `date`.
+        Stated = 2,
+        /// The server's `Last-Modified`.
+        LastModified = 3,
+        /// The day of the load. The file may be older.
+        Loaded = 4,
+    }
+    impl Dating {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "DATING_UNSET",
+                Self::BuiltIn => "BUILT_IN",
+                Self::Stated => "STATED",
+                Self::LastModified => "LAST_MODIFIED",
+                Self::Loaded => "LOADED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "DATING_UNSET" => Some(Self::Unset),
+                "BUILT_IN" => Some(Self::BuiltIn),
+                "STATED" => Some(Self::Stated),
+                "LAST_MODIFIED" => Some(Self::LastModified),
+                "LOADED" => Some(Self::Loaded),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for PriceTable {
+    const NAME: &'static str = "PriceTable";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.PriceTable".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.PriceTable".into()
+    }
+}
+/// A model that keeps its old price until an administrator accepts the new one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldPrice {
+    /// Its key in the table.
+    #[prost(string, tag = "1")]
+    pub model: ::prost::alloc::string::String,
+    /// The first of its changes that is held, like `input from $2 to $0 per million`.
+    #[prost(string, tag = "2")]
+    pub change: ::prost::alloc::string::String,
+}
+impl ::prost::Name for HeldPrice {
+    const NAME: &'static str = "HeldPrice";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.HeldPrice".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.HeldPrice".into()
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadPricesRequest {
     /// JSON in the format of LiteLLM's `model_prices_and_context_window.json`, compressed with gzip. At most 32 MiB, and 4 MiB compressed.
@@ -5605,6 +5729,71 @@ pub struct LoadPricesRequest {
     /// Only tells what would change.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// What to load.
+    #[prost(enumeration = "load_prices_request::Source", tag = "3")]
+    pub source: i32,
+    /// Refuses a table that is older than the present one. A small file without `host` counts as own prices, which have no age.
+    #[prost(bool, tag = "4")]
+    pub refuses_older: bool,
+    /// Holds back prices that fall to zero or move tenfold, and changes of a model's provider.
+    #[prost(bool, tag = "5")]
+    pub holds_jumps: bool,
+    /// The host from which the caller has fetched `table`, if any.
+    #[prost(string, tag = "6")]
+    pub host: ::prost::alloc::string::String,
+    /// That response's `Last-Modified`.
+    #[prost(string, tag = "7")]
+    pub last_modified: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `LoadPricesRequest`.
+pub mod load_prices_request {
+    /// What to load.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Source {
+        /// The file in `table`.
+        Table = 0,
+        /// The ClusterConfig's `spec.prices.url`, which the node fetches.
+        ClusterUrl = 1,
+        /// The loaded file with the prices that were held.
+        Held = 2,
+        /// The table before the last load or reset.
+        Previous = 3,
+    }
+    impl Source {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Table => "TABLE",
+                Self::ClusterUrl => "CLUSTER_URL",
+                Self::Held => "HELD",
+                Self::Previous => "PREVIOUS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TABLE" => Some(Self::Table),
+                "CLUSTER_URL" => Some(Self::ClusterUrl),
+                "HELD" => Some(Self::Held),
+                "PREVIOUS" => Some(Self::Previous),
+                _ => None,
+            }
+        }
+    }
 }
 impl ::prost::Name for LoadPricesRequest {
     const NAME: &'static str = "LoadPricesRequest";
@@ -5629,7 +5818,7 @@ impl ::prost::Name for ResetPricesRequest {
     }
 }
 /// How the cluster's table differs from before. Models are named by their keys.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PriceChanges {
     /// The log index of the change; 0 if nothing was stored.
     #[prost(uint64, tag = "1")]
@@ -5649,6 +5838,15 @@ pub struct PriceChanges {
     /// How many of its entries don't apply, because the catalog lacks their provider.
     #[prost(uint32, tag = "6")]
     pub skipped: u32,
+    /// The changes that were held back. At most 1,000.
+    #[prost(message, repeated, tag = "7")]
+    pub held: ::prost::alloc::vec::Vec<HeldPrice>,
+    /// How many models they concern.
+    #[prost(uint32, tag = "8")]
+    pub held_count: u32,
+    /// What the caller should know about this change.
+    #[prost(string, repeated, tag = "9")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 impl ::prost::Name for PriceChanges {
     const NAME: &'static str = "PriceChanges";

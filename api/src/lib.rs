@@ -39,6 +39,7 @@ pub mod notifier;
 pub mod openapi;
 pub mod origin;
 pub mod portable;
+pub mod prices;
 pub mod redacted;
 pub mod reference;
 pub mod require;

@@ -185,6 +185,9 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
                 if let Some(block) = &spec.archive {
                     archive::check(block, &mut report);
                 }
+                if let Some(Err(message)) = spec.prices.as_ref().map(|block| crate::prices::url(&block.url)) {
+                    report.add("spec.prices.url", message);
+                }
                 if let Some(block) = &spec.acme {
                     acme::check(block, &mut report);
                 }

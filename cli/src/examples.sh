@@ -135,6 +135,7 @@ octeliumctl describe usage --since today --by model
 octeliumctl get prices gpt-5-mini
 octeliumctl describe prices demo --service ai
 octeliumctl update prices prices.json
+octeliumctl update prices --undo
 octeliumctl reset prices
 octeliumctl get upstreams ai
 octeliumctl describe upstreams ai

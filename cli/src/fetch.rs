@@ -1,4 +1,4 @@
-//! Fetches JSON from a server other than the cluster. It follows no redirect, and shows no body, which may quote a secret.
+//! Fetches from a server other than the cluster. It follows no redirect, and shows no body, which may quote a secret.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{
-    Request, StatusCode, Uri,
+    Request, Response, StatusCode, Uri,
     client::conn::http1,
     header::{self, HeaderMap},
 };
@@ -55,13 +55,22 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// Sends a `GET`, through the environment's forward proxy if the URL is `https`.
+/// The JSON in a successful response to [`get`].
 pub async fn json(url: &Uri, headers: HeaderMap, limits: Limits) -> Result<Value> {
+    let response = get(url, headers, limits).await?;
+    if !response.status().is_success() {
+        return Err(Unsuccessful(response.status()).into());
+    }
+    serde_json::from_slice(response.body()).context("the response is no JSON")
+}
+
+/// Sends a `GET`, through the environment's forward proxy if the URL is `https`. Only a success has its body.
+pub async fn get(url: &Uri, headers: HeaderMap, limits: Limits) -> Result<Response<Bytes>> {
     let result = timeout(limits.time, Box::pin(exchange(url, headers, limits.body_bytes))).await;
     result.unwrap_or_else(|_| Err(anyhow!("no response within {} s", limits.time.as_secs())))
 }
 
-async fn exchange(url: &Uri, headers: HeaderMap, body_bytes_max: usize) -> Result<Value> {
+async fn exchange(url: &Uri, headers: HeaderMap, body_bytes_max: usize) -> Result<Response<Bytes>> {
     let authority = url.authority().context("the URL has no host")?;
     let stream = timeout(CONNECT_TIMEOUT, connect(url)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     let stream = stream.with_context(|| format!("cannot connect to {authority}"))?;
@@ -74,13 +83,13 @@ async fn exchange(url: &Uri, headers: HeaderMap, body_bytes_max: usize) -> Resul
     request.headers_mut().extend(headers);
 
     let exchange = async move {
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            return Err(Unsuccessful(response.status()).into());
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        if !head.status.is_success() {
+            return Ok(Response::from_parts(head, Bytes::new()));
         }
-        let body = Limited::new(response.into_body(), body_bytes_max).collect().await;
+        let body = Limited::new(body, body_bytes_max).collect().await;
         let body = body.map_err(|error| anyhow!("the response is incomplete: {error}"))?.to_bytes();
-        serde_json::from_slice(&body).context("the response is no JSON")
+        Ok(Response::from_parts(head, body))
     };
     // The connection ends with the exchange, which also gets its errors.
     tokio::join!(exchange, connection).0

@@ -110,6 +110,11 @@ impl Table {
         Self { routes, view: view.clone(), ..Self::new(&view.domain, policy_cache, Some(sealing)) }
     }
 
+    /// What its Services share, such as the opened tables of prices.
+    pub(super) fn upstreams(&self) -> compile::Upstreams {
+        self.upstreams.within(None)
+    }
+
     /// What is to be published.
     pub fn view(&self) -> Arc<Routes> {
         let mut view = self.view.clone();

@@ -91,7 +91,7 @@ keyspace! {
         expiry: "by the leader, once no Service has any of its upstreams, or by `delete connections`",
     };
     /// The table of models that an operator has loaded.
-    PRICES = "prices", Backup, Added { level: Level::CATALOG, bound: "one, of 4 MiB", expiry: "by `reset prices`" };
+    PRICES = "prices", Backup, Added { level: Level::CATALOG, bound: "one, of 5 MiB", expiry: "by `reset prices`" };
     /// Files and batches at providers, by their owners, and each owner's tables of marks and costs in the same form.
     STORED = "stored-object/", Backup, Added {
         level: Level::OWNERS,
@@ -130,6 +130,12 @@ keyspace! {
         level: Level::SELF_CHECKS,
         bound: "one of 68 bytes for each node",
         expiry: "by the next node that renews its own, once that node is no member",
+    };
+    /// The table of models before the last load, and how the last daily load went.
+    PRICE_LOADS = "price-load/", Cluster, Added {
+        level: Level::ESTIMATES,
+        bound: "one of 5 MiB, and one of 2 KiB",
+        expiry: "each is replaced by the next",
     };
     /// Keys by which concurrent SCIM changes conflict.
     SCIM_TURNS = "scim/turn/", Cluster;

@@ -1,6 +1,6 @@
 //! What needs attention now. The console lists these events, and Notifiers send them.
 //!
-//! Nothing is stored. `administrators`, `budgets`, `deletions`, `keys`, `makers`, `approvals`, `selectors` and `certificates` read the state, `nodes` asks how the members are, and `serving`
+//! Nothing is stored. `administrators`, `budgets`, `deletions`, `keys`, `makers`, `approvals`, `prices`, `selectors` and `certificates` read the state, `nodes` asks how the members are, and `serving`
 //! asks what each of them has noticed while it serves. `list` shows a caller what other methods would show too.
 
 mod administrators;
@@ -16,6 +16,7 @@ mod keys;
 mod list;
 mod makers;
 mod nodes;
+mod prices;
 mod selectors;
 mod serving;
 mod words;
@@ -104,6 +105,8 @@ pub fn settle_time(event: &Event) -> Duration {
         Type::NodeLost | Type::NodeUnhealthy | Type::ExportFailing | Type::ArchiveFailing | Type::UpstreamFailing => {
             Duration::from_secs(30)
         }
+        // The load is tried again within minutes.
+        Type::PricesOutdated if event.key == prices::REFRESH_KEY => Duration::from_secs(600),
         _ => Duration::ZERO,
     }
 }
@@ -129,7 +132,7 @@ struct Source {
     read: fn(&Arc<Inner>, &State, &mut Found),
 }
 
-const SOURCES: [Source; 8] = [
+const SOURCES: [Source; 9] = [
     Source {
         types: &[Type::DependencyFailing, Type::NodeUnhealthy],
         version: |_, state| state.index(),
@@ -149,6 +152,7 @@ const SOURCES: [Source; 8] = [
     },
     Source { types: &[Type::AccidentalAdministrator], version: administrators::version, read: administrators::read },
     Source { types: &[Type::SelectorUnmatched], version: selectors::version, read: selectors::read },
+    Source { types: &[Type::PricesOutdated, Type::PricesHeld], version: prices::version, read: prices::read },
     Source { types: &[Type::ApprovalPending], version: |_, state| approvals::version(state), read: approvals::read },
     Source {
         types: &[Type::CertificateExpiring],

@@ -121,6 +121,8 @@ pub struct Hooks {
     pub user_token_client: Option<Arc<dyn HttpClient>>,
     /// Reaches the receivers of Notifiers.
     pub notifier_client: Option<Arc<dyn HttpClient>>,
+    /// Fetches tables of prices.
+    pub prices_client: Option<Arc<dyn HttpClient>>,
     /// Reads requests as the request path does, for explanations.
     pub request_reader: Option<Arc<dyn Reader>>,
     /// Answers `ReadCallContent`.
@@ -190,6 +192,7 @@ pub(crate) struct Parts {
     alarms: events::Alarms,
     capacity: events::capacity::Sources,
     probes: probes::Memory,
+    prices: resources::price_table::status::Memory,
     last_uses: last_uses::upkeep::Memory,
 }
 
@@ -263,6 +266,7 @@ impl Control {
             alarms: events::Alarms::default(),
             capacity: events::capacity::Sources::default(),
             probes: probes::Memory::default(),
+            prices: resources::price_table::status::Memory::default(),
             last_uses: last_uses::upkeep::Memory::default(),
         }))));
 

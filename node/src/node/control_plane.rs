@@ -170,6 +170,7 @@ pub(crate) async fn start(
         tasks.finishing("owner_key", control.clone(), Control::prepare_owner_key);
     }
     tasks.restarting("notifiers", control.clone(), Control::notify);
+    tasks.restarting("prices", control.clone(), Control::refresh_prices);
     tasks.restarting("outages", (control.clone(), config.data_dir.join("outages")), |(control, path)| {
         control.announce_outages(path)
     });
@@ -225,6 +226,7 @@ fn hooks(
         user_token_client: Some(Arc::new(client())),
         task_restarts: claimed.served.monitor.restarts.clone(),
         notifier_client: Some(Arc::new(client())),
+        prices_client: Some(Arc::new(client())),
         login_clients: Some(Box::new(move |control, tls| {
             Ok(Arc::new(certificates::client::with_settings(client(), control, tls)?))
         })),

@@ -103,6 +103,7 @@ mod llm {
         mod keys;
     }
     mod prefixes;
+    mod price_loads;
     mod prices;
     mod queues;
     mod restarts;

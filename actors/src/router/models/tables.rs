@@ -7,10 +7,14 @@ use std::{
 
 use arc_swap::ArcSwap;
 use flate2::bufread::GzDecoder;
-use octelium_api::Kind;
+use octelium_api::{
+    Kind,
+    control::{HeldPrice, price_table::Dating},
+};
 use octelium_consensus::{
     SealingKey, State,
     seal::{bound, head},
+    spawn::spawn_blocking,
     state::keyspace,
 };
 use octelium_llm::model::{self, Invalid, Table, Tables};
@@ -42,11 +46,37 @@ pub struct Record {
     /// The day on which it was loaded, like `2026-12-01`.
     #[prost(string, tag = "2")]
     pub day: String,
+    /// The day that the file or its server gave; empty if neither did. Release 0.6.0 ignores this and all that follows.
+    #[prost(string, tag = "3")]
+    pub date: String,
+    /// Which of them gave it.
+    #[prost(enumeration = "Dating", tag = "4")]
+    pub dating: i32,
+    /// The server that it came from; empty for a file.
+    #[prost(string, tag = "5")]
+    pub host: String,
+    /// The SHA-256 of the file as it came.
+    #[prost(bytes, tag = "6")]
+    pub digest: Vec<u8>,
+    /// The file as it came, compressed, if `gzip` has old entries in place of held ones.
+    #[prost(bytes, tag = "7")]
+    pub proposed: Vec<u8>,
+    /// The first of those entries.
+    #[prost(message, repeated, tag = "8")]
+    pub held: Vec<HeldPrice>,
+    /// How many there are.
+    #[prost(uint32, tag = "9")]
+    pub held_count: u32,
 }
 
 impl Record {
     fn file(&self) -> impl Read {
         GzDecoder::new(&*self.gzip).take(model::BYTES_MAX as u64 + 1)
+    }
+
+    /// The file over the built-in table. It blocks.
+    pub fn table(&self) -> Table {
+        Table::over_built_in(self.file())
     }
 
     /// The whole file.
@@ -82,7 +112,7 @@ impl Opened {
     fn loaded(sealed: &[u8], sealing: Option<&SealingKey>) -> Self {
         let open = |sealing| Record::decode(&**bound::open_key(sealing, keyspace::PRICES, sealed)?).ok();
         let Some(record) = sealing.and_then(open) else { return Self::new("loaded".to_owned(), Err(Error::Damaged)) };
-        Self::new(format!("loaded, {}", record.day), Ok(Table::over_built_in(record.file())))
+        Self::new(format!("loaded, {}", record.day), Ok(record.table()))
     }
 }
 
@@ -118,6 +148,11 @@ impl Prices {
             .key(keyspace::PRICES)
             .map(|sealed| upstreams.lasting(format!("prices {:?}", head(sealed)), || Opened::loaded(sealed, sealing)));
         Self { config, loaded, ..Self::default() }
+    }
+
+    /// Opens the loaded table on a blocking thread. Services that are compiled while the result lives take it from there.
+    pub(in crate::router) async fn open_ahead(state: Arc<State>, upstreams: Upstreams) -> Self {
+        spawn_blocking(move || Self::compile(None, &state, &upstreams)).await.unwrap_or_default()
     }
 
     /// The tables in which to look.

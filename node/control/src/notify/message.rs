@@ -134,6 +134,8 @@ fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
         Type::AccidentalAdministrator => "accidental administrators",
         Type::ArchiveFailing => "failures of the archive",
         Type::DependencyFailing => "failing outside services",
+        Type::PricesOutdated => "outdated tables of prices",
+        Type::PricesHeld => "held prices",
         Type::DataLost => "losses of data",
         Type::CapacityLow => "limits that are nearly reached",
         Type::KeyMakerLeft => "keys of people who have left",

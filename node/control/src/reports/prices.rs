@@ -19,7 +19,7 @@ use super::{
     models::{find, targets_of},
     scope::Scope,
 };
-use crate::{Inner, change::rejection::Rejection};
+use crate::{Inner, change::rejection::Rejection, resources::price_table::status};
 
 /// The most rows of a response.
 const ROWS_MAX: usize = 20_000;
@@ -30,12 +30,14 @@ const ROWS_MAX: usize = 20_000;
 /// If there is no such Service, it serves no models, or a table can't be read.
 pub(crate) fn list(inner: &Inner, scope: &Scope, request: &ListPricesRequest) -> Result<ListPricesResponse, Rejection> {
     let mut prices = match request.service.as_str() {
+        _ if request.only_table => Vec::new(),
         "" => of_cluster(&Prices::of_cluster(&inner.store.state(), &inner.store.sealing), &request.model)?,
         name => of_service(&*find(inner, scope, name)?, &request.model)?,
     };
     let is_truncated = prices.len() > ROWS_MAX;
     prices.truncate(ROWS_MAX);
-    Ok(ListPricesResponse { prices, is_truncated })
+    let table = (*scope == Scope::All).then(|| status::read(inner).0);
+    Ok(ListPricesResponse { prices, is_truncated, table })
 }
 
 fn tables(prices: &Prices) -> Result<Tables<'_>, Rejection> {

@@ -130,10 +130,10 @@ async fn a_loaded_table_of_prices_outlasts_a_restore_and_a_restart() {
     let without = backup(&old).await;
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(br#"{"groq/made-up": {"input_cost_per_token": 1e-6}}"#).unwrap();
-    old.extra().load_prices(LoadPricesRequest { table: gzip.finish().unwrap(), dry_run: false }).await.unwrap();
+    old.extra().load_prices(LoadPricesRequest { table: gzip.finish().unwrap(), ..Default::default() }).await.unwrap();
     restore(&new, &backup(&old).await, begin()).await.unwrap();
     let new = new.restart().await;
-    let request = ListPricesRequest { service: String::new(), model: "made-up".to_owned() };
+    let request = ListPricesRequest { model: "made-up".to_owned(), ..Default::default() };
     let count = async || new.extra().list_prices(request.clone()).await.unwrap().into_inner().prices.len();
     assert_eq!((count().await, new.replica.state().level()), (1, Level::CATALOG));
     restore(&new, &without, Begin { prune: true, ..begin() }).await.unwrap();

@@ -1,11 +1,14 @@
-//! The models and the health of their targets, budgets, and tool calls.
+//! The models and the health of their targets, budgets, tool calls, and the table of prices.
 
 pub mod budgets;
 
 use std::cmp::Reverse;
 
 use askama::Template;
-use octelium_api::control::{ListTargetsRequest, ListTargetsResponse, TargetState, ToolFigures};
+use octelium_api::control::{
+    ListPricesRequest, ListPricesResponse, ListTargetsRequest, ListTargetsResponse, PriceTable, TargetState,
+    ToolFigures,
+};
 
 use self::budgets::{Budget, LIST_RATE_LIMITS};
 use super::{Console, Outcome, api::Method, chart, forms, lists::Excerpt, overview, url};
@@ -13,6 +16,8 @@ use crate::{page, words};
 
 const LIST_TARGETS: Method<ListTargetsRequest, ListTargetsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListTargets");
+pub const LIST_PRICES: Method<ListPricesRequest, ListPricesResponse> =
+    Method::new("/octelium.control.v1.ControlService/ListPrices");
 
 const TOOLS_SECONDS: u32 = 86_400;
 const BUDGETS_MAX: u32 = 8;
@@ -28,6 +33,15 @@ struct Models {
     targets: Option<Excerpt<Target>>,
     /// With the time that they cover, like `in the last 24 hours`.
     tools: Option<(Excerpt<Tool>, String)>,
+    prices: Option<Prices>,
+}
+
+struct Prices {
+    summary: String,
+    /// Whether and when they are loaded.
+    refresh: String,
+    /// Every other part of a warning is code.
+    warnings: Vec<Vec<String>>,
 }
 
 struct Target {
@@ -70,11 +84,12 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         _ => {}
     }
 
-    let (parts, budgets, mut targets, traffic) = tokio::join!(
+    let (parts, budgets, mut targets, traffic, prices) = tokio::join!(
         forms::parts::tables::of_models(console),
         console.read(LIST_RATE_LIMITS, budgets::all(BUDGETS_MAX)),
         console.read(LIST_TARGETS, ListTargetsRequest::default()),
         overview::read_traffic(console, TOOLS_SECONDS),
+        console.read(LIST_PRICES, ListPricesRequest { only_table: true, ..ListPricesRequest::default() }),
     );
     if let Some(list) = &mut targets {
         list.targets.sort_by_key(|target| Reverse((target.cooling_nodes, target.attempts)));
@@ -83,6 +98,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     let models = Models {
         has_spending: console.surroundings.has("/console/spending"),
         parts,
+        prices: prices.and_then(|list| list.table).map(Prices::of),
         budgets: budgets.map(|list| (Budget::list(&list.rate_limits), words::number(list.total))),
         targets: targets.map(|list| {
             let text = |one: &TargetState| format!("{} {}/{} {}", one.name, one.config, one.model, one.service);
@@ -100,6 +116,20 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         }),
     };
     Ok(console.page("Models", &models))
+}
+
+impl Prices {
+    fn of(table: PriceTable) -> Self {
+        let tried = table.refreshed_at.map(|at| format!("last tried at {at}"));
+        Self {
+            refresh: match table.refresh_host.as_str() {
+                "" => String::new(),
+                host => format!("From {host}, {}", tried.as_deref().unwrap_or("not tried yet")),
+            },
+            summary: table.summary,
+            warnings: table.warnings.iter().map(|text| text.split('`').map(str::to_owned).collect()).collect(),
+        }
+    }
 }
 
 impl Target {

@@ -85,7 +85,7 @@ async fn b10_x2_a_budget_needs_a_price_which_is_built_in_for_the_providers_own_h
     let mut real = unpriced("fast", "gpt-5-mini");
     real["spec"]["dynamicConfig"]["configs"][0]["upstream"]["url"] = json!("https://api.openai.com");
     gateway.apply(&[real]).await;
-    let request = ListPricesRequest { service: "ai.default".to_owned(), model: String::new() };
+    let request = ListPricesRequest { service: "ai.default".to_owned(), ..Default::default() };
     let prices = gateway.api.control().list_prices(request).await.unwrap().into_inner().prices;
     let [price] = &prices[..] else { panic!("{prices:?}") };
     assert!(price.source.starts_with("built in") && price.output.parse::<f64>().unwrap() > 0.0, "{price:?}");

@@ -45,7 +45,7 @@ async fn a_loaded_table_applies_until_a_valid_one_replaces_it() {
     for (text, cause) in [(&table(1e-6)[..30], "cut off"), (&table(-1e-6), "0 or more"), (&huge, "32 MiB")] {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
         gzip.write_all(text.as_bytes()).unwrap();
-        let request = LoadPricesRequest { table: gzip.finish().unwrap(), dry_run: false };
+        let request = LoadPricesRequest { table: gzip.finish().unwrap(), ..Default::default() };
         let status = gateway.api.control().load_prices(request).await.unwrap_err();
         assert!(status.message().contains(cause), "{status}");
     }

@@ -38,7 +38,7 @@ fn daily(estimate: &str) -> Value {
 }
 
 async fn price_of(gateway: &Gateway, model: &str) -> Vec<ModelPrice> {
-    let request = ListPricesRequest { service: "ai.default".to_owned(), model: model.to_owned() };
+    let request = ListPricesRequest { service: "ai.default".to_owned(), model: model.to_owned(), only_table: false };
     gateway.api.control().list_prices(request).await.unwrap().into_inner().prices
 }
 

@@ -144,7 +144,7 @@ async fn check_prices(cluster: &mut Cluster, chosen: &Candidate, model: &str, ha
     let mut unpriced = Vec::new();
     for target in route.targets.iter().filter(|target| target.price.is_none() && !reports_costs(&spec, target)) {
         let own = if target.model.is_empty() { model.to_owned() } else { target.model.replace('*', matched) };
-        let request = ListPricesRequest { service: service.to_owned(), model: own.clone() };
+        let request = ListPricesRequest { service: service.to_owned(), model: own.clone(), only_table: false };
         // The right to create a key is enough to create one.
         let Ok(listed) = cluster.control(async |control| control.list_prices(request.clone()).await).await else {
             return Ok(());

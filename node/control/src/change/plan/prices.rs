@@ -1,22 +1,40 @@
-//! Refuses changes that would leave models without the prices that they need.
+//! Refuses changes that would leave models without the prices that they need, and keeps the choice of a table to those who may load one.
 
 use std::collections::HashMap;
 
 use octelium_actors::router::models::tables::{self, Prices};
-use octelium_api::{Kind, Object, llm, long_form};
+use octelium_api::{Kind, Object, llm, long_form, name, prices};
 use octelium_consensus::SealingKey;
 use octelium_tokens::seal;
+use tonic::Code;
 
 use super::{Plan, Step};
-use crate::change::rejection::Violation;
+use crate::change::{
+    rejection::Violation,
+    rights::{CONTROL, FORBIDDEN},
+};
 
 impl Plan {
     pub(super) fn check_prices(&mut self, sealing: &SealingKey) {
+        let forbidden = self.forbidden_url();
+        self.violations.extend(forbidden);
         // A backup comes back as it was, and may bring its own table.
         if !self.is_restore {
             let found = [self.unpriced_targets(sealing), self.invalid_tables(sealing)];
             self.violations.extend(found.concat());
         }
+    }
+
+    fn forbidden_url(&self) -> Option<Violation> {
+        let put = self.puts().find(|put| put.object.kind() == Kind::ClusterConfig)?;
+        let stored = self.state.by_name(Kind::ClusterConfig, name::CLUSTER_CONFIG);
+        let is_changed = stored.and_then(|stored| prices::url_of(&stored.object)) != prices::url_of(&put.object);
+        if !is_changed || self.actor.rights.as_ref().is_none_or(|rights| rights.may(CONTROL, "LoadPrices")) {
+            return None;
+        }
+        let message = "you may not change where prices come from: that takes the right to call LoadPrices";
+        let violation = Violation::coded(Code::PermissionDenied, format!("{}spec.prices", put.path), message);
+        Some(Violation { reason: FORBIDDEN, ..violation })
     }
 
     fn unpriced_targets(&self, sealing: &SealingKey) -> Vec<Violation> {

@@ -1,22 +1,15 @@
 //! The names that a field suggests. They come from the visitor's own calls, so nobody is offered what they may not read.
 
 use http::{HeaderValue, StatusCode, header};
-use octelium_api::{
-    Kind, Object,
-    control::{ListPricesRequest, ListPricesResponse},
-    core::User,
-    name,
-};
+use octelium_api::{Kind, Object, control::ListPricesRequest, core::User, name};
 use serde_json::{Value, json};
 
 use super::field::Field;
 use crate::{
-    console::{Console, Outcome, api::Method, text, url},
+    console::{Console, Outcome, models::LIST_PRICES, text, url},
     page, words,
 };
 
-const LIST_PRICES: Method<ListPricesRequest, ListPricesResponse> =
-    Method::new("/octelium.control.v1.ControlService/ListPrices");
 const PATH: &str = "/console/names";
 /// How many names of one source come with a page, or with a search.
 const SUGGESTIONS_MAX: u32 = 30;
@@ -98,7 +91,7 @@ async fn suggestions(console: &Console, sources: &[Source], typed: &str) -> Vec<
 /// The models whose prices the gateway knows. Asking the providers would cost a request for each keystroke.
 async fn targets(console: &Console, service: String, typed: &str) -> Vec<Suggestion> {
     let (provider, model) = typed.split_once('/').unwrap_or(("", typed));
-    let request = ListPricesRequest { service, model: model.to_owned() };
+    let request = ListPricesRequest { service, model: model.to_owned(), only_table: false };
     let mut prices = console.read(LIST_PRICES, request).await.unwrap_or_default().prices;
     prices.retain(|it| (provider.is_empty() || it.provider == provider) && !it.model.contains('*'));
     // A server of one's own has a price for any name, and so for what was typed.

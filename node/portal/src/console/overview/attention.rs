@@ -23,7 +23,7 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListEvents");
 
 /// What the events of each type are about.
-pub const TYPES: [(Type, &str); 18] = [
+pub const TYPES: [(Type, &str); 20] = [
     (Type::BudgetWarning, "Budgets near their limit"),
     (Type::BudgetSpent, "Spent budgets"),
     (Type::ProviderFailing, "Failing providers"),
@@ -36,6 +36,8 @@ pub const TYPES: [(Type, &str); 18] = [
     (Type::ExportFailing, "Failing exports"),
     (Type::ArchiveFailing, "Failing backups and uploads"),
     (Type::DependencyFailing, "Failing outside services"),
+    (Type::PricesOutdated, "Outdated prices"),
+    (Type::PricesHeld, "Held prices"),
     (Type::DataLost, "Lost data"),
     (Type::CapacityLow, "Limits that are nearly reached"),
     (Type::ApprovalPending, "Pending approvals"),
