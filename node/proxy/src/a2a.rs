@@ -23,7 +23,7 @@ use http::{HeaderValue, header};
 use octelium_a2a::{Fault, Method, Request, card::Gateway, response::Summary};
 use octelium_actors::router::{Access, EffectiveConfig, a2a::A2aService};
 use octelium_api::a2a::CARD_METHOD;
-use octelium_http::{Body, Detail, Response, memory::SMALL_BYTES_MAX};
+use octelium_http::{Body, Detail, Response, Sniffed, memory::SMALL_BYTES_MAX};
 use octelium_plugins::{Reservation, buffer};
 
 use self::{ids::OwnedIds, marks::Tracker};
@@ -155,6 +155,9 @@ pub(crate) async fn send(
 
     let mut response = forward(cx, exchange, config).await?;
     call.is_sent.set(is_message(request.method));
+    if response.is_untyped() {
+        in_flight::or_revoked(exchange, Box::pin(response.sniff_type(Sniffed::media_type)).as_mut()).await?;
+    }
     if request.method.is_streaming() && response.headers.has_media_type(EVENTS) {
         stream::seal(call.clone(), exchange, ids, tracker, &mut response)?;
         return Ok(response);

@@ -230,7 +230,7 @@ fn observe_long(guard: ResponseGuard, mut response: Response, deadline: Option<I
     let is_subscription = is_stream
         && is_get
         && response.body.length().is_none()
-        && headers.get("content-type").is_some_and(|found| found.starts_with(b"text/event-stream"))
+        && headers.has_media_type("text/event-stream")
         && !headers.contains_key("content-encoding");
     let body = Body::from_box(guard.hold_body(&mut response, deadline));
     response.body = if is_subscription { body.transform(EventStream::default()) } else { body };

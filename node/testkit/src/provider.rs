@@ -66,6 +66,7 @@ struct State {
     cancelled: usize,
     behavior: Option<String>,
     next: Option<serde_json::Value>,
+    type_line: Option<String>,
 }
 
 /// See the module. Ends with the test's runtime.
@@ -140,6 +141,12 @@ impl Provider {
         self.state.lock().behavior = Some(name.to_owned());
     }
 
+    /// From now on, every response has this `Content-Type`, or none.
+    pub fn label(&self, media_type: Option<&str>) {
+        self.state.lock().type_line =
+            Some(media_type.map(|name| format!("Content-Type: {name}\r\n")).unwrap_or_default());
+    }
+
     /// The next valid request gets this response, or this array of events.
     pub fn say(&self, response: serde_json::Value) {
         self.state.lock().next = Some(response);
@@ -163,13 +170,18 @@ impl Provider {
 
     fn plan(&self, seen: Seen) -> Vec<Step> {
         let mut state = self.state.lock();
-        let (steps, micro_dollars) = match request::check(self.vendor, &seen) {
+        let (mut steps, micro_dollars) = match request::check(self.vendor, &seen) {
             Ok(request) => match state.next.take() {
                 Some(response) => (script::given(&request, &response), 0),
                 None => script::plan(&request, state.behavior.as_deref().unwrap_or(&request.model)),
             },
             Err(failure) => (script::refusal(self.vendor, &failure, ""), 0),
         };
+        if let (Some(own), Some(Step::Raw(head))) = (&state.type_line, steps.first_mut()) {
+            let lines = std::str::from_utf8(head).unwrap().split_inclusive('\n');
+            *head =
+                lines.map(|line| if line.starts_with("Content-Type:") { own } else { line }).collect::<String>().into();
+        }
         state.calls += 1;
         state.micro_dollars += micro_dollars;
         state.last = Some(seen);

@@ -26,6 +26,7 @@ mod providers;
 mod retries;
 mod streams;
 mod targets;
+mod untyped;
 mod usage;
 
 use crate::fixtures::llm::*;

@@ -47,7 +47,9 @@ class Subscriptions(unittest.TestCase):
         if api not in FORMATS:
             return Response(404, {}, b"")
         self.calls.append(request)
-        return stream(api, FORMATS[api](Reply(request.json["model"], reasons=False, text=ANSWER))[1])
+        response = stream(api, FORMATS[api](Reply(request.json["model"], reasons=False, text=ANSWER))[1])
+        # ChatGPT's backend streams without a `Content-Type`.
+        return Response(200, {}, response.body) if request.path.startswith("/backend-api/") else response
 
     def ask(self, agent: Agent, command: list[str | Path]) -> Request:
         done = subprocess.run(command, input="Hello", cwd=agent.project, env=agent.environment, capture_output=True, text=True, timeout=300)
@@ -100,3 +102,4 @@ class Subscriptions(unittest.TestCase):
         (agent.home / ".codex/config.toml").write_text(f'chatgpt_base_url = "{self.provider}"\nanalytics.enabled = false')
         call = self.ask_in_task(agent, [agent.prepare("")[0], "exec", "-m", "gpt-5.6"])
         self.assertEqual((call.path, call.headers["chatgpt-account-id"]), ("/backend-api/codex/responses", "account"))
+        self.assertEqual(len(self.calls), 1, "Codex had to repeat its prompt")

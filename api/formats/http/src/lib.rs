@@ -13,6 +13,7 @@ pub mod memory;
 mod message;
 pub mod occupancy;
 mod rejection;
+mod sniff;
 mod timeouts;
 pub mod urls;
 
@@ -21,4 +22,5 @@ pub use headers::{HeaderKind, Headers, is_header_value, normalized_name, printab
 pub use interim::{Expectation, InterimSink, Interims};
 pub use message::{FixedResponse, Observe, Request, Response, Upgrade};
 pub use rejection::{Code, ConfiguredResponse, Detail, Rejection};
+pub use sniff::Sniffed;
 pub use timeouts::{LimitName, TimeLimit, Timeouts};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    eventstream,
+    Protocol, Recognized, eventstream,
     json::{self, Json},
 };
 
@@ -23,6 +23,21 @@ pub enum Framing {
 impl Framing {
     /// The `Content-Type` of [`Self::Lines`].
     pub const LINES_TYPE: &str = "application/stream+json";
+    /// The `Content-Type` of [`Self::EventStream`].
+    pub const EVENT_STREAM_TYPE: &str = "application/vnd.amazon.eventstream";
+
+    /// That of a success with this `Content-Type`; `None` if it is no stream.
+    #[inline]
+    pub fn of(route: &Recognized, media_type: &[u8]) -> Option<Self> {
+        let is =
+            |name: &str| media_type.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name.as_bytes()));
+        match () {
+            () if is("text/event-stream") => Some(Self::Sse),
+            () if is(Self::EVENT_STREAM_TYPE) => Some(Self::EventStream),
+            () if route.endpoint.is_of_cohere() && is(Self::LINES_TYPE) => Some(Self::Lines),
+            () => (route.protocol == Protocol::Gemini && route.is_stream).then_some(Self::Array),
+        }
+    }
 
     /// The events of a stream that is in memory. The last one may lack its end.
     pub fn events(self, mut stream: &[u8]) -> impl Iterator<Item = &[u8]> {

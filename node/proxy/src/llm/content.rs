@@ -22,7 +22,7 @@ use bytes::Bytes;
 use http::header;
 use octelium_api::control::{CallContent, ContentPart};
 use octelium_http::{Headers, Response};
-use octelium_llm::{Framing, Protocol, Recognized};
+use octelium_llm::Recognized;
 use prost::Message;
 
 pub use self::{answer::Answer, request::read_request, store::Store};
@@ -30,7 +30,10 @@ use self::{
     disk::Pending,
     store::{Key, Request},
 };
-use super::{Call, ModelContext, attempts::receive::has_type};
+use super::{
+    Call, ModelContext,
+    attempts::receive::{framing, has_type},
+};
 use crate::{
     exchange::Exchange,
     guard::{Leg, Outcome},
@@ -192,14 +195,10 @@ impl Drop for Recording {
 
 fn answer_for(route: Option<&Recognized>, response: &Response) -> Answer {
     let (headers, is_success) = (&response.headers, response.status.is_success());
-    let is_array = route.is_some_and(|route| route.protocol == Protocol::Gemini && route.is_stream);
     match () {
         () if is_compressed(headers) => Answer::opaque("compressed response"),
         () if !is_success => Answer::error(),
-        () if has_type(headers, b"text/event-stream") => Answer::stream(Framing::Sse),
-        () if has_type(headers, b"application/vnd.amazon.eventstream") => Answer::stream(Framing::EventStream),
-        () if has_type(headers, Framing::LINES_TYPE.as_bytes()) => Answer::stream(Framing::Lines),
-        () if is_array => Answer::stream(Framing::Array),
+        () if let Some(framing) = route.and_then(|route| framing(route, headers)) => Answer::stream(framing),
         () if has_type(headers, b"application/json") || has_type(headers, b"text/") => Answer::document(),
         () => match headers.get(header::CONTENT_TYPE) {
             Some(media_type) => Answer::opaque(&String::from_utf8_lossy(media_type)),

@@ -7,9 +7,9 @@ use futures_util::future::{try_join, try_join_all};
 use octelium_actors::router::guards::Guard;
 use octelium_guard::{Scopes, Shape, unreadable_option};
 use octelium_http::Response;
-use octelium_llm::{Endpoint, Framing, Prompt, Protocol, Recognized};
+use octelium_llm::{Endpoint, Prompt, Recognized};
 
-use super::diagnosis::Diagnosis;
+use super::{attempts::receive::framing, diagnosis::Diagnosis};
 use crate::{
     decision::in_flight,
     exchange::Exchange,
@@ -139,15 +139,9 @@ pub(super) async fn guarded(guards: Rc<Guards>, route: &Recognized, response: Re
     if is_success && has_no_text || !guards.all.iter().any(|one| one.guard.on_response) {
         return Ok(response);
     }
-    let framing = match () {
-        () if is_success && has_type(&response, "text/event-stream") => Framing::Sse,
-        () if is_success && has_type(&response, "application/vnd.amazon.eventstream") => Framing::EventStream,
-        () if is_success && has_type(&response, Framing::LINES_TYPE) => Framing::Lines,
-        () if is_success && route.protocol == Protocol::Gemini && route.is_stream => Framing::Array,
-        () => {
-            let shape = Shape::Answer { may_be_text: !is_success || route.endpoint == Endpoint::Audio };
-            return guards.response(response, |guard| guard.on_response.then_some(shape)).await;
-        }
+    let Some(framing) = framing(route, &response.headers).filter(|_| is_success) else {
+        let shape = Shape::Answer { may_be_text: !is_success || route.endpoint == Endpoint::Audio };
+        return guards.response(response, |guard| guard.on_response.then_some(shape)).await;
     };
     let bytes_max = guards.route.llm.as_ref().map_or(0, |service| service.limits.max_stream_event_bytes as usize);
     let response = stream::guard(guards.clone(), response, (framing, bytes_max), None).await?;

@@ -20,7 +20,7 @@ use octelium_actors::{
     },
     sessions::SessionEntry,
 };
-use octelium_http::{Body, Headers, normalized_name};
+use octelium_http::{Body, Headers, Sniffed, normalized_name};
 use octelium_mcp::{Json, Link, Version, headers};
 use octelium_policy::{Context, Prospect, Value};
 
@@ -426,6 +426,10 @@ impl Client {
                 return Err(Rejection::new(Code::UpstreamAuth, cause));
             }
             header_rules::response(&exchange, &mut response);
+            // The stream of a GET may have no first bytes for hours.
+            if response.is_untyped() && exchange.request.method == http::Method::POST {
+                Box::pin(response.sniff_type(Sniffed::media_type)).await;
+            }
             let code = match response.status {
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Code::UpstreamAuth,
                 StatusCode::TOO_MANY_REQUESTS => Code::UpstreamRateLimited,

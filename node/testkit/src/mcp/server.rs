@@ -73,6 +73,8 @@ pub struct State {
     pub moved_status: Option<u16>,
     /// Its status and body for an unknown session, in place of those of the specification.
     pub unknown_session: Option<(u16, Value)>,
+    /// Whether its streams lack a `Content-Type`.
+    pub is_untyped: bool,
     /// Whether it asks the gateway who calls.
     pub needs_caller: bool,
     /// Who has logged in or was named at the start, by session.
@@ -222,8 +224,8 @@ impl Server {
                 io.write_all(format!("HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{body}").as_bytes()).await
             }
             Step::Stream => {
-                let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n";
-                io.write_all(head.as_bytes()).await
+                let line = if self.state().is_untyped { "" } else { "Content-Type: text/event-stream\r\n" };
+                io.write_all(format!("HTTP/1.1 200 OK\r\n{line}Transfer-Encoding: chunked\r\n\r\n").as_bytes()).await
             }
             Step::Event(message) => event(io, &message).await,
             Step::Mark(id) => chunk(io, &format!("id: {id}\r\ndata:\r\n\r\n")).await,

@@ -43,6 +43,15 @@ async fn events_are_sealed_and_recorded_and_end_when_their_caller_is_locked() {
     assert_eq!(error(&connection.answer().await), "200 -32000 ACCESS_WITHDRAWN");
 }
 
+#[tokio::test]
+async fn a_stream_without_a_type_gets_one_and_is_sealed() {
+    let untyped = |_: &Seen| answer("200 OK", &[], format!("data: {TASK}\n\n"));
+    let setup = Setup::before(Upstream::start(untyped).await).await;
+    let streamed = setup.call(&setup.ann, "SendStreamingMessage", message("hi", json!({}))).await;
+    assert_eq!(streamed.header("content-type"), Some("text/event-stream"));
+    assert!(result(&streamed)["task"]["id"].as_str().is_some_and(|id| !id.contains("raw.")));
+}
+
 /// Fails in the way that the message's text names.
 fn failing(seen: &Seen) -> Reply {
     let request: Value = serde_json::from_slice(&seen.body).unwrap();

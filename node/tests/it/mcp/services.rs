@@ -40,6 +40,14 @@ async fn an_http_service_has_an_endpoint_that_its_plain_paths_cannot_reach() {
 }
 
 #[tokio::test]
+async fn a_servers_stream_needs_no_type() {
+    let (gateway, m1) = (Gateway::start().await, Server::start("m1", LEGACY).await);
+    m1.state().is_untyped = true;
+    gateway.apply(&[service(&[m1.config()], json!({}))]).await;
+    assert_eq!(ann(&gateway, MODERN).await.text("m1_add", one_and_two()).await, "3");
+}
+
+#[tokio::test]
 async fn a_legacy_session_stays_with_the_replica_that_began_it() {
     let (gateway, one, other) =
         tokio::join!(Gateway::start(), Server::start("one", LEGACY), Server::start("other", LEGACY));

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 
 use bytes::Bytes;
 use http::{HeaderValue, header};
-use octelium_http::{Body, Headers, Response};
+use octelium_http::{Body, Headers, Response, Sniffed};
 use octelium_llm::{Endpoint, Failure, Framing, Prompt, Protocol, Reading, Recognized, json::Json};
 use octelium_plugins::{BufferError, buffer};
 use octelium_translate::Back;
@@ -112,15 +112,24 @@ pub(in crate::llm) fn has_type(headers: &Headers, media_type: &[u8]) -> bool {
     start.is_some_and(|start| start.eq_ignore_ascii_case(media_type))
 }
 
-fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
-    match () {
-        () if has_type(headers, b"text/event-stream") => Some(Framing::Sse),
-        () if has_type(headers, b"application/vnd.amazon.eventstream") => Some(Framing::EventStream),
-        () if route.endpoint.is_of_cohere() && has_type(headers, Framing::LINES_TYPE.as_bytes()) => {
-            Some(Framing::Lines)
+/// How a success is divided into events; `None` if it is no stream.
+pub(in crate::llm) fn framing(route: &Recognized, headers: &Headers) -> Option<Framing> {
+    Framing::of(route, headers.get(header::CONTENT_TYPE).unwrap_or_default())
+}
+
+/// Gives a success that [lacks a type](Response::is_untyped) the one that its provider should have sent. Every later stage, and the
+/// caller, goes by that.
+pub(super) async fn add_type(response: &mut Response, route: &Recognized, wants_stream: bool) {
+    let choose = |sniffed| match (route.endpoint, sniffed) {
+        // Sound and plain transcripts may begin with anything.
+        (Endpoint::Audio, _) if !wants_stream || sniffed != Sniffed::Field => None,
+        (Endpoint::CohereChatV1, Sniffed::Object) if wants_stream => Some(Framing::LINES_TYPE),
+        (_, Sniffed::Zero) if route.protocol == Protocol::Bedrock && route.is_stream => {
+            Some(Framing::EVENT_STREAM_TYPE)
         }
-        () => (route.protocol == Protocol::Gemini && route.is_stream).then_some(Framing::Array),
-    }
+        _ => Sniffed::media_type(sniffed),
+    };
+    response.sniff_type(choose).await;
 }
 
 pub(super) fn within_success(call: &Call, failure: Failure) -> Failed {

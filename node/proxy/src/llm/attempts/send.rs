@@ -7,7 +7,12 @@ use octelium_llm::{Cause, Recognized};
 use octelium_translate::Back;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Answer, Attempts, OpenAttempt, connect, events::Events, receive::Receiver, remove};
+use super::{
+    Answer, Attempts, OpenAttempt, connect,
+    events::Events,
+    receive::{self, Receiver},
+    remove,
+};
 use crate::{
     RouteContext,
     llm::{
@@ -112,6 +117,9 @@ impl Attempts {
         let socket = offer.map(|offer| offer.check(&mut response).map(Box::new)).transpose()?;
         remove(&mut response.headers, if config.is_from_caller { &["set-cookie"] } else { &REMOVED_FROM_RESPONSE });
         header_rules::response(exchange, &mut response);
+        if response.is_untyped() {
+            Box::pin(receive::add_type(&mut response, recognized, self.plan.prompt.is_stream)).await;
+        }
         if let Some(sealing) = sealing.take() {
             sealing.apply(&mut response, &self.incoming.reserver);
         }

@@ -28,6 +28,7 @@ use crate::{
     inbound::body,
     llm::{
         Call, ModelContext,
+        attempts::receive::has_type,
         stored::{Home, Owner, provenance},
     },
     respond::{Code, Rejection},
@@ -90,7 +91,7 @@ impl Recorder {
         if !response.status.is_success() {
             return Ok(response);
         }
-        if response.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with(b"text/event-stream")) {
+        if has_type(&response.headers, b"text/event-stream") {
             let body = std::mem::take(&mut response.body);
             response.body = Body::from_source(Recorded { body, recorder: Some(self), key: None, ending: None });
         } else if let Some(whole) = response.body.as_whole()

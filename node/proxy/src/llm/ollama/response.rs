@@ -13,7 +13,7 @@ use super::JSON;
 use crate::{
     exchange::{Exchange, Request},
     inbound::body,
-    llm::Call,
+    llm::{Call, attempts::receive::has_type},
     respond::{self, Code, Rejection},
 };
 
@@ -23,8 +23,7 @@ const WHOLE_BYTES_MAX: usize = 160 << 20;
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 fn is_stream(response: &Response) -> bool {
-    response.status.is_success()
-        && response.headers.get(header::CONTENT_TYPE).is_some_and(|found| found.starts_with(b"text/event-stream"))
+    response.status.is_success() && has_type(&response.headers, b"text/event-stream")
 }
 
 /// Converts a refusal, or a response that is no stream.

@@ -4,7 +4,7 @@ use std::{pin::pin, sync::Arc};
 
 use http::{HeaderValue, Method, StatusCode, header};
 use octelium_actors::router::{Choice, EffectiveConfig, Route, guards::Guard, models::Models};
-use octelium_http::{Headers, Request, Response};
+use octelium_http::{Headers, Request, Response, Sniffed};
 use octelium_llm::{references::Layout, upstream_path};
 use octelium_policy::Budget;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -127,6 +127,9 @@ pub(super) async fn send(
         }
         for name in PASSED_HEADERS {
             response.headers.copy(header::HeaderName::from_static(name), &all);
+        }
+        if response.is_untyped() {
+            Box::pin(response.sniff_type(Sniffed::media_type)).await;
         }
         if response.status != StatusCode::NO_CONTENT {
             sealing.apply(&mut response, &body::Reserver::of(cause.0));
