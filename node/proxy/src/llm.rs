@@ -91,7 +91,7 @@ const COST: HeaderName = HeaderName::from_static("x-octelium-cost");
 /// Marks that cost, or a count of tokens, as the gateway's own estimate.
 const ESTIMATED: HeaderName = HeaderName::from_static("x-octelium-estimated");
 
-/// The parameters that a translation left out.
+/// What a translation left out.
 const DROPPED: HeaderName = HeaderName::from_static("x-octelium-dropped");
 
 /// A request to a Service's models. Its exchange shares it with the attempts, which may outlast the response's head.
@@ -373,8 +373,9 @@ fn add_origin(call: &Call, headers: &mut Headers) {
             }
         });
     }
-    if !report.dropped.is_empty() {
-        headers.try_append(&DROPPED, report.dropped.join(", ").as_bytes());
+    let dropped = report.all_dropped(meter.stream.as_ref());
+    if !dropped.is_empty() {
+        headers.try_append(&DROPPED, dropped.join(", ").as_bytes());
     }
 }
 

@@ -16,7 +16,7 @@ from recordings import Recording, Request
 from rules import Json
 
 CALLERS = ("chat", "responses", "messages", "gemini")
-NEVER_ASKED = r"the response has .* can't be translated|nova_code_interpreter|stopped with queued"
+NEVER_ASKED = r"nova_code_interpreter|stopped with queued"
 VERTEX = "https://aiplatform.googleapis.com/v1/projects/example/locations/global/publishers"
 OPENAI = Upstream("https://api.openai.com", "OPENAI")
 BEDROCK = Upstream("https://bedrock-runtime.us-east-1.amazonaws.com", "BEDROCK")
@@ -181,6 +181,8 @@ def check_response(recording: Recording, result: Result, caller: str) -> Outcome
         return fault(f"the reasoning of {recording.api} changed", f"{heard.reasoning[-80:]!r}, not {said.reasoning[-80:]!r}")
     if heard.parsed_calls() != said.parsed_calls():
         return fault(f"the calls of {recording.api} changed", f"{heard.parsed_calls()}, not {said.parsed_calls()}")
+    if recording.api == "messages" and b'"compaction"' in recording.response.body and heard.tokens() > said.tokens():
+        return Outcome("the usage includes a compaction, which Anthropic bills but lists apart")
     if any(said.tokens()) and heard.tokens() != said.tokens():
         return fault(f"the usage of {recording.api} changed", f"{heard.tokens()}, not {said.tokens()}")
     return Outcome(f"text, calls and usage reach a caller of {caller}")

@@ -22,6 +22,17 @@ use crate::{
 };
 
 const MESSAGE_BYTES_MAX: usize = 2048;
+/// Records have no name for these stop reasons, but they are known to mean that the answer is broken or unfinished.
+const BROKEN: [&str; 8] = [
+    "abort",
+    "cancelled",
+    "queued",
+    "in_progress",
+    "MALFORMED_RESPONSE",
+    "UNEXPECTED_TOOL_CALL",
+    "TOO_MANY_TOOL_CALLS",
+    "IMAGE_OTHER",
+];
 
 /// Translates the response to one request.
 #[derive(Debug, Clone)]
@@ -114,6 +125,14 @@ impl Back {
     /// # Errors
     /// If it makes no sense, or says that the model has failed.
     pub fn whole(&self, body: &[u8], reading: &Reading) -> Result<Vec<u8>, Failure> {
+        self.whole_noting(body, reading, &mut Vec::new())
+    }
+
+    /// The same, and sets `dropped` to the names of what the caller's format can't carry.
+    ///
+    /// # Errors
+    /// As [`Self::whole`].
+    pub fn whole_noting(&self, body: &[u8], reading: &Reading, dropped: &mut Vec<String>) -> Result<Vec<u8>, Failure> {
         json::check(body).map_err(|_| senseless("the response isn't JSON"))?;
         let (body, unknown) = (Json::new(body), || senseless("the response isn't of the provider's protocol"));
         if let Some(failure) = &reading.failure {
@@ -140,6 +159,7 @@ impl Back {
         }
         self.conclude(&mut response, reading)?;
         response.write_whole(self.writer(), &mut out).map_err(senseless)?;
+        *dropped = response.dropped;
         Ok(out)
     }
 
@@ -242,19 +262,24 @@ impl Back {
         let (name, raw) = reading.finish_reason().map_or(("STOP", ""), |reason| (reason.name(), reason.raw));
         let is_filter =
             ["SAFETY", "PROHIBITED", "RECITATION", "ARMOR", "LANGUAGE"].iter().any(|word| raw.contains(word));
-        // Servers of OpenAI's APIs have words of their own for an ordinary end.
-        let is_ordinary = name == "OTHER" && self.provider == Endpoint::ChatCompletions && raw != "abort"
-            || matches!(raw, "complete" | "NO_IMAGE");
+        let is_unknown = name == "OTHER" && !matches!(raw, "complete" | "NO_IMAGE");
+        // Servers of Chat have words of their own for an ordinary end. Elsewhere, an empty answer is better tried again.
+        let is_answer = self.provider == Endpoint::ChatCompletions || !response.blocks.is_empty();
         response.usage = reading.usage.unwrap_or_default();
         response.stop = match name {
             _ if response.stop == Stop::Filter || is_filter || name == "CONTENT_FILTER" => Stop::Filter,
             "LENGTH" => Stop::Length,
-            "ERROR" | "OTHER" if !is_ordinary => {
+            _ if name == "ERROR" || is_unknown && (!is_answer || BROKEN.contains(&raw)) => {
                 return Err(Failure::of_response(format!("the model has stopped with {raw}")));
             }
+            // Responses gives a reason only for an answer that is incomplete.
+            _ if is_unknown && self.provider == Endpoint::Responses => Stop::Length,
             _ if response.has_calls() => Stop::Calls,
             _ => Stop::End,
         };
+        if is_unknown && response.stop != Stop::Filter {
+            response.leave_out(b"stop_reason");
+        }
         Ok(())
     }
 }

@@ -44,6 +44,7 @@ pub use self::{
     fit::messages::fit_messages,
     foreign::without_signatures,
     forth::{Translated, request, write_anew},
+    losses::note_dropped,
     replay::{Lossy, to_stream, to_whole},
     stream::Stream,
     target::{ANTHROPIC_VERSION, Provider, Refused, Target, Unsupported},

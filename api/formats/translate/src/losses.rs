@@ -42,6 +42,16 @@ fn printable(name: &str) -> String {
     if name.is_empty() { "_".into() } else { name.chars().take(NAME_CHARACTERS_MAX).map(safe).collect() }
 }
 
+/// Adds a name to those of what was left out, unless it is there or they are too many. It is made fit for a header.
+pub fn note_dropped(dropped: &mut Vec<String>, name: &str) {
+    if dropped.len() < NAMES_MAX {
+        let name = printable(name);
+        if !dropped.contains(&name) {
+            dropped.push(name);
+        }
+    }
+}
+
 impl Losses {
     pub fn new(unsupported: Unsupported) -> Self {
         Self { capabilities: Capabilities::default(), unsupported, dropped: Vec::new(), refused: None }
@@ -93,11 +103,8 @@ impl Losses {
     fn leave_out(&mut self, name: &str, is_refused: bool) {
         if is_refused {
             self.invalid(name, "can't be translated for this model; leave it out, or use another model");
-        } else if self.dropped.len() < NAMES_MAX {
-            let name = printable(name);
-            if !self.dropped.contains(&name) {
-                self.dropped.push(name);
-            }
+        } else {
+            note_dropped(&mut self.dropped, name);
         }
     }
 

@@ -3,12 +3,13 @@
 
 mod citations;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use octelium_llm::Usage;
 
 pub use self::citations::Citation;
 use crate::{
+    losses::note_dropped,
     out::{Text, is_blank, object_in},
     request::{Alias, Aliases, MADE_ID, RESPONSE_TOOL, Shape},
     signature::{Signature, Signer},
@@ -18,6 +19,8 @@ use crate::{
 const NAME_BYTES_MAX: usize = 256;
 /// A block takes far more memory than its shortest JSON.
 const BLOCKS_MAX: usize = 16384;
+/// So many blocks that are left out may be open at once.
+const SKIPPED_MAX: usize = 256;
 
 /// What makes a response senseless.
 pub type Fault = &'static str;
@@ -67,8 +70,12 @@ pub struct Response {
     pub is_stream: bool,
     pub blocks: Vec<Block>,
     pub citations: Vec<Citation>,
-    /// The number of a call that the provider runs itself, which is left out.
-    pub server_call: Option<u64>,
+    /// The provider's numbers of the blocks that are left out with all their pieces: unknown ones, and calls that it runs itself.
+    skipped: BTreeSet<u64>,
+    /// The names of what the caller's format can't carry.
+    pub dropped: Vec<String>,
+    /// Whether the last event was left out, so that one that repeats it must not be taken for text.
+    pub has_dropped_event: bool,
     pub stop: Stop,
     pub usage: Usage,
     /// Who signs this provider's reasoning.
@@ -139,6 +146,33 @@ impl Response {
             self.blocks.push(Block { kind, ..Block::default() });
         }
         self.blocks.len() - 1
+    }
+
+    /// Notes that something of this type is left out. The answer is paid for, so the caller gets the rest of it.
+    #[cold]
+    pub fn leave_out(&mut self, kind: &[u8]) {
+        self.has_dropped_event = true;
+        let kind = &kind[..kind.len().min(NAME_BYTES_MAX)];
+        let kind = kind.strip_prefix(b"response.").unwrap_or(kind);
+        note_dropped(&mut self.dropped, &format!("response.{}", String::from_utf8_lossy(kind)));
+    }
+
+    /// Ignores all later pieces of the block with this number.
+    pub fn skip(&mut self, number: u64) {
+        // Blocks end in the order of their numbers, so the first is long over.
+        if self.skipped.len() == SKIPPED_MAX {
+            self.skipped.pop_first();
+        }
+        self.skipped.insert(number);
+    }
+
+    /// A block begins with this number, which some servers use for all.
+    pub fn unskip(&mut self, number: u64) {
+        self.skipped.remove(&number);
+    }
+
+    pub fn is_skipped(&self, number: u64) -> bool {
+        self.skipped.contains(&number)
     }
 
     /// The last block if it goes on with this kind, or a new one.
@@ -222,7 +256,7 @@ impl Response {
     }
 
     pub fn add_arguments(&mut self, number: u64, piece: Text<'_>) {
-        if piece.is_empty() || self.server_call == Some(number) {
+        if piece.is_empty() || self.is_skipped(number) {
             return;
         }
         let at = self.call(number);

@@ -62,6 +62,11 @@ impl Stream {
         self.back.framing
     }
 
+    /// The names of what was left out so far: at most 32, and fit for a header.
+    pub fn dropped(&self) -> &[String] {
+        &self.response.dropped
+    }
+
     /// The memory that it takes for an unfinished event and for what later events need.
     #[inline]
     pub fn held_bytes(&self) -> usize {
@@ -139,7 +144,12 @@ impl Stream {
         }
         // Its texts are copied as they are, so they must be valid.
         if data.raw() != b"[DONE]" && json::check(data.raw()).is_err() {
-            return Err(senseless("an event of the provider isn't JSON"));
+            // A broken object may have been a part of the answer, which would then be wrong.
+            if data.raw().starts_with(b"{") {
+                return Err(senseless("an event of the provider isn't JSON"));
+            }
+            self.response.leave_out(b"event");
+            return Ok(());
         }
         let output_before = self.reading.output_bytes;
         self.reading.add(self.back.provider, kind, data);
@@ -151,13 +161,16 @@ impl Stream {
             return if kind == b"chunk" {
                 invoke::write_event(&mut self.written, data).map_err(senseless)
             } else {
+                self.response.leave_out(kind);
                 Ok(())
             };
         }
-        let output_bytes = self.reading.output_bytes.saturating_sub(output_before);
-        self.envelopes.note(self.back.provider, self.framing, event, output_bytes);
 
         self.back.read(&mut self.response, &mut self.progress, kind, data, &self.reading);
+        if !std::mem::take(&mut self.response.has_dropped_event) {
+            let output_bytes = self.reading.output_bytes.saturating_sub(output_before);
+            self.envelopes.note(self.back.provider, self.framing, event, output_bytes);
+        }
         // What the caller gets can't be taken back, so it is content even if it is only the name of a tool.
         self.reading.has_content |= !self.response.blocks.is_empty();
         if self.reading.is_over || self.reading.is_complete && kind == b"metadata" {

@@ -228,8 +228,9 @@ fn response(out: &mut impl Members, call: &Call, meter: &Meter) {
         });
     }
     let report = call.report.borrow();
-    if !report.dropped.is_empty() {
-        out.json("dropped", &report.dropped.as_slice().into());
+    let dropped = report.all_dropped(meter.stream.as_ref());
+    if !dropped.is_empty() {
+        out.json("dropped", &(*dropped).into());
     }
     let has_output = call.route.as_ref().is_some_and(|route| route.endpoint.has_output());
     let asked = call.prompt.get().and_then(|prompt| prompt.output_max).unwrap_or(u64::MAX);

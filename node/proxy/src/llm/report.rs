@@ -1,6 +1,6 @@
 //! What is only told of a call, in its response and its record. Nothing here changes what the [meter](super::meter) charges.
 
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use octelium_actors::router::models::Cache;
 use octelium_llm::price::Unknown;
@@ -8,6 +8,7 @@ use octelium_llm::price::Unknown;
 use super::{
     cache,
     diagnosis::{Diagnosis, Evidence, Skipped},
+    stream::Stream,
 };
 use crate::respond::Rejection;
 
@@ -17,7 +18,7 @@ pub(crate) struct Report {
     pub evidence: Evidence,
     /// In the order of the attempts. Only the last attempt can lack one.
     pub diagnoses: Vec<Diagnosis>,
-    /// The parameters that the last attempt left out.
+    /// What the last attempt left out of the request, and of a response that is no stream.
     pub dropped: Vec<String>,
     /// The parameter that no target could carry.
     pub param: Option<String>,
@@ -34,4 +35,14 @@ pub(crate) struct Report {
     pub pause: Option<Duration>,
     /// What had no price, whether the call was served or refused for that. It is complete once the call has finished.
     pub unknown: Vec<Unknown>,
+}
+
+impl Report {
+    /// The names of all that was left out, with what the answer's `stream` has lost so far.
+    pub fn all_dropped(&self, stream: Option<&Stream>) -> Cow<'_, [String]> {
+        match stream.map(Stream::dropped).unwrap_or_default() {
+            [] => Cow::Borrowed(&self.dropped),
+            of_stream => [&self.dropped[..], of_stream].concat().into(),
+        }
+    }
 }

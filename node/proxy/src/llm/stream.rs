@@ -43,6 +43,14 @@ impl Stream {
         matches!(self, Self::Passed(stream) if stream.is_within_event())
     }
 
+    /// The names of what its translation has left out so far.
+    pub fn dropped(&self) -> &[String] {
+        match self {
+            Self::Passed(_) => &[],
+            Self::Translated(stream) => stream.dropped(),
+        }
+    }
+
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Passed(stream) => stream.held_bytes(),

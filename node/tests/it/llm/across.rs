@@ -102,6 +102,31 @@ async fn s8_failures_reach_the_caller_in_its_own_format() {
 }
 
 #[tokio::test]
+async fn an_unknown_block_is_dropped_alone_and_named() {
+    let gateway = Gateway::serving(json!({})).await;
+    let usage = json!({ "input_tokens": 100, "output_tokens": 50 });
+    let blocks = json!([{ "type": "hologram" }, { "type": "text", "text": "Kept" }]);
+    gateway.anthropic.say(json!({ "content": blocks, "stop_reason": "end_turn", "usage": usage }));
+    let whole = gateway.ask(&chat("claude-ok")).await;
+    assert_eq!(whole.json()["choices"][0]["message"]["content"], "Kept");
+    assert_eq!(gateway.info(&whole).await["dropped"], json!(["response.hologram"]));
+
+    gateway.anthropic.say(json!([
+        { "type": "content_block_start", "index": 0, "content_block": blocks[0] },
+        { "type": "content_block_start", "index": 1, "content_block": blocks[1] },
+        { "type": "message_delta", "delta": { "stop_reason": "nap_time" }, "usage": usage },
+        { "type": "message_stop" },
+    ]));
+    let streamed = gateway.ask(&chat("claude-ok").stream()).await;
+    assert!(streamed.text().contains("Kept") && streamed.text().ends_with("[DONE]\n\n"), "{}", streamed.text());
+    let info = gateway.info(&streamed).await;
+    assert_eq!((&info["dropped"], count(&info["cost"])), (&json!(["response.hologram", "response.stop_reason"]), 600));
+    for answer in [whole, streamed] {
+        assert!(answer.header("x-octelium-dropped").unwrap().starts_with("response.hologram"));
+    }
+}
+
+#[tokio::test]
 async fn a_translated_response_is_guarded_charged_and_cached() {
     let always = json!({ "matchAny": true });
     let guardrail = json!({ "leg": "RESPONSE", "patterns": [{ "regex": "from the", "action": "REDACT" }] });

@@ -9,7 +9,10 @@ use crate::{
 };
 
 pub fn read(response: &mut Response, data: Json<'_>) {
-    let [choices, urls, pages] = data.pick(["choices", "citations", "search_results"]);
+    let [choices, urls, pages, kind] = data.pick(["choices", "citations", "search_results", "type"]);
+    if !choices.is_set() && !matches!(text(kind), b"" | b"ping") {
+        response.leave_out(text(kind));
+    }
     let [delta, message] = choices.items().next().unwrap_or_default().pick(["delta", "message"]);
     // Some servers send both: an empty delta in a whole response, and the text so far in a chunk.
     let is_delta =
@@ -30,7 +33,7 @@ pub fn read(response: &mut Response, data: Json<'_>) {
     let [reasoning, other_reasoning, details, content, refusal, calls, annotations, mut extra, legacy, images, audio] =
         if is_delta { delta } else { message }.pick(names);
     if !text(audio.get("data")).is_empty() {
-        response.fault = Some("the response has sound, which can't be translated");
+        response.leave_out(b"audio");
     }
     // Perplexity repeats its list in each chunk.
     let mut pages = pages.items().skip(response.citations.len());
@@ -45,7 +48,11 @@ pub fn read(response: &mut Response, data: Json<'_>) {
     let escaped = content.is_object().then(|| escape(content.raw()));
     response.add(Kind::Text, escaped.as_deref().unwrap_or(text(content)));
     for part in content.items() {
-        let [words, thinking, summary] = part.pick(["text", "thinking", "summary"]);
+        let [kind, words, thinking, summary] = part.pick(["type", "text", "thinking", "summary"]);
+        if !matches!(text(kind), b"" | b"text" | b"output_text" | b"thinking" | b"reasoning") {
+            response.leave_out(text(kind));
+            continue;
+        }
         // Mistral's form.
         thinking.items().for_each(|thought| response.add(Kind::Reasoning, text(thought.get("text"))));
         // Databricks' form.
@@ -55,7 +62,7 @@ pub fn read(response: &mut Response, data: Json<'_>) {
     for url in images.items().map(|image| text(image.get("image_url").get("url"))) {
         match memchr::memchr(b',', url).filter(|_| url.starts_with(b"data:")) {
             Some(comma) => response.add_image(&url[comma + 1..]),
-            None => response.fault = Some("the response links to an image, which can't be translated"),
+            None => response.leave_out(b"image_url"),
         }
     }
     response.add(Kind::Refusal, text(refusal));
@@ -65,7 +72,19 @@ pub fn read(response: &mut Response, data: Json<'_>) {
         response.add_arguments(0, arguments);
     }
     for call in calls.items() {
-        let [index, id, function, own_extra] = call.pick(["index", "id", "function", "extra_content"]);
+        let [index, id, kind, function, own_extra] = call.pick(["index", "id", "type", "function", "extra_content"]);
+        let streamed = index.count().filter(|_| is_delta);
+        if !function.is_set() && !matches!(text(kind), b"" | b"function") {
+            streamed.into_iter().for_each(|number| response.skip(number));
+            response.leave_out(text(kind));
+            continue;
+        }
+        match streamed.filter(|number| response.is_skipped(*number)) {
+            Some(number) if !text(function.get("name")).is_empty() => response.unskip(number),
+            Some(_) => continue,
+            None => {}
+        }
+
         // Gemini signs the first call, or else the message.
         let extra = Some(own_extra).filter(|own| own.is_set()).unwrap_or(std::mem::take(&mut extra));
         let signature = text(extra.get("google").get("thought_signature"));

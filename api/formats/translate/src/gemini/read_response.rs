@@ -1,11 +1,15 @@
 //! Reads a response of `generateContent`. The events of a stream have the same form.
 
-use octelium_llm::json::Json;
+use octelium_llm::json::{Json, Member};
 
 use crate::{
     out::{escape, text},
     response::{Kind, Response, Stop},
 };
+
+/// The members of a part that the caller doesn't miss. The provider has run these tools itself, and the text says what came of them.
+const IDLE: [&[u8]; 6] =
+    [b"thought", b"thoughtSignature", b"executableCode", b"codeExecutionResult", b"toolCall", b"toolResponse"];
 
 pub fn read(response: &mut Response, data: Json<'_>) {
     let [candidates, feedback] = data.pick(["candidates", "promptFeedback"]);
@@ -28,7 +32,7 @@ pub fn read(response: &mut Response, data: Json<'_>) {
                 response.add_image(text(file.get("data")));
             }
         } else if file.is_set() {
-            response.fault = Some("the response has sound or a file, which can't be translated");
+            response.leave_out(b"inlineData");
         } else if call.is_set() {
             let [id, name, arguments] = call.pick(["id", "name", "args"]);
             let arguments = if arguments.is_set() { escape(arguments.raw()) } else { Vec::new() };
@@ -40,6 +44,10 @@ pub fn read(response: &mut Response, data: Json<'_>) {
             }
             response.add_call(text(id), text(name), &arguments, signature);
         } else {
+            if !words.is_set() {
+                let is_other = |member: &Member<'_>| member.value.is_set() && !IDLE.contains(&&*member.key);
+                part.members().filter(is_other).for_each(|member| response.leave_out(&member.key));
+            }
             response.add(if is_thought.raw() == b"true" { Kind::Reasoning } else { Kind::Text }, text(words));
             // Gemini doesn't insist on getting this one back.
             if response.takes_lone_signatures && !text(signature).is_empty() {

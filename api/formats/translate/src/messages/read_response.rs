@@ -12,8 +12,16 @@ pub fn read(response: &mut Response, data: Json<'_>) {
     let number = index.count().unwrap_or_default();
     match text(kind) {
         b"content_block_start" => block(response, number, start),
+        b"content_block_delta" if response.is_skipped(number) => response.has_dropped_event = true,
         b"content_block_delta" => {
-            let [citation, pieces @ ..] = delta.pick(["citation", "text", "thinking", "signature", "partial_json"]);
+            let [kind, citation, pieces @ ..] =
+                delta.pick(["type", "citation", "text", "thinking", "signature", "partial_json"]);
+            let kind = text(kind);
+            let name = kind.strip_suffix(b"_delta").unwrap_or(kind);
+            if !matches!(name, b"" | b"text" | b"thinking" | b"signature" | b"input_json" | b"citations") {
+                return response.leave_out(kind);
+            }
+
             let [words, thought, signature, arguments] = pieces.map(text);
             if citation.is_set() {
                 response.annotate(citation);
@@ -24,6 +32,8 @@ pub fn read(response: &mut Response, data: Json<'_>) {
             response.add_arguments(number, arguments);
         }
         b"content_block_stop" => response.end_block(Some(number)),
+        b"message_start" | b"message_delta" | b"message_stop" | b"ping" => {}
+        kind if response.is_stream && !matches!(kind, b"" | b"message") => response.leave_out(kind),
         _ => {
             for (number, one) in (0..).zip(content.items()) {
                 block(response, number, one);
@@ -36,6 +46,7 @@ pub fn read(response: &mut Response, data: Json<'_>) {
 fn block(response: &mut Response, number: u64, block: Json<'_>) {
     let [kind, words, thought, signature, data, id, name, input, citations] =
         block.pick(["type", "text", "thinking", "signature", "data", "id", "name", "input", "citations"]);
+    response.unskip(number);
     match text(kind) {
         b"text" => {
             response.add(Kind::Text, text(words));
@@ -53,7 +64,10 @@ fn block(response: &mut Response, number: u64, block: Json<'_>) {
             }
         }
         // The provider has run these itself, and the text says what came of them.
-        kind if kind.ends_with(b"_tool_use") || kind.ends_with(b"_tool_result") => response.server_call = Some(number),
-        _ => response.fault = Some("the response has a block that can't be translated"),
+        kind if kind.ends_with(b"_tool_use") || kind.ends_with(b"_tool_result") => response.skip(number),
+        kind => {
+            response.skip(number);
+            response.leave_out(kind);
+        }
     }
 }

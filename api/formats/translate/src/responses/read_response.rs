@@ -10,6 +10,27 @@ use crate::{
 /// What stands between the parts of a summary.
 const GAP: &[u8] = br"\n\n";
 
+/// What the names of the events begin with that only repeat something, or say how far the response is.
+const FAMILIES: [&[u8]; 14] = [
+    b"",
+    b"keepalive",
+    b"ping",
+    b"queued",
+    b"in_progress",
+    b"completed",
+    b"incomplete",
+    b"content_part",
+    b"output_text",
+    b"refusal",
+    b"reasoning_summary_part",
+    b"reasoning_summary_text",
+    b"reasoning_text",
+    b"function_call_arguments",
+];
+/// The items of tools that the provider has run itself. The message has what came of them.
+const HOSTED: [&[u8]; 5] =
+    [b"web_search_call", b"file_search_call", b"code_interpreter_call", b"mcp_list_tools", b"mcp_call"];
+
 /// Later events repeat what the deltas have said, but some items come without deltas.
 #[derive(Debug, Default)]
 pub struct Progress {
@@ -21,23 +42,45 @@ pub fn read(response: &mut Response, progress: &mut Progress, data: Json<'_>) {
     let [kind, index, delta, item, whole, summary_index] =
         data.pick(["type", "output_index", "delta", "item", "response", "summary_index"]);
     let (number, delta) = (index.count().unwrap_or_default(), text(delta));
-    if !delta.is_empty() {
-        progress.streamed = progress.streamed.max(Some(number));
+    let name = text(kind).strip_prefix(b"response.").unwrap_or(text(kind));
+    if index.is_set() && response.is_skipped(number) && !name.starts_with(b"output_item.") {
+        return;
     }
-    match text(kind).strip_prefix(b"response.").unwrap_or_default() {
-        b"output_text.delta" => response.add(Kind::Text, delta),
-        b"refusal.delta" => response.add(Kind::Refusal, delta),
-        b"reasoning_summary_text.delta" | b"reasoning_text.delta" => response.add(Kind::Reasoning, delta),
+    let mut piece = || {
+        progress.streamed = progress.streamed.max((!delta.is_empty()).then_some(number));
+        delta
+    };
+    match name {
+        b"output_text.delta" => response.add(Kind::Text, piece()),
+        b"refusal.delta" => response.add(Kind::Refusal, piece()),
+        b"reasoning_summary_text.delta" | b"reasoning_text.delta" => response.add(Kind::Reasoning, piece()),
         b"reasoning_summary_part.added" if summary_index.count() > Some(0) => response.add(Kind::Reasoning, GAP),
-        b"function_call_arguments.delta" => response.add_arguments(number, delta),
+        b"function_call_arguments.delta" => response.add_arguments(number, piece()),
         b"created" => response.name(&word(whole.get("id")), &word(whole.get("model"))),
-        b"output_item.added" if text(item.get("type")) == b"function_call" => name_call(response, number, item),
+        b"output_item.added" => {
+            response.unskip(number);
+            match text(item.get("type")) {
+                b"function_call" => name_call(response, number, item),
+                b"" | b"message" | b"reasoning" => {}
+                kind => skip(response, number, kind),
+            }
+        }
         b"output_item.done" => complete(response, number, item, progress.streamed >= Some(number)),
-        b"" | b"completed" | b"incomplete" if response.blocks.is_empty() => {
+        _ if response.blocks.is_empty()
+            && (!response.is_stream || matches!(name, b"" | b"completed" | b"incomplete")) =>
+        {
             let output = if whole.is_set() { whole } else { data }.get("output");
             (0..).zip(output.items()).for_each(|(number, item)| complete(response, number, item, false));
         }
-        _ => {}
+        _ if name.split(|byte| *byte == b'.').next().is_some_and(|family| FAMILIES.contains(&family)) => {}
+        _ => response.leave_out(name),
+    }
+}
+
+fn skip(response: &mut Response, number: u64, kind: &[u8]) {
+    response.skip(number);
+    if !HOSTED.contains(&kind) {
+        response.leave_out(kind);
     }
 }
 
@@ -53,7 +96,11 @@ fn complete(response: &mut Response, number: u64, item: Json<'_>, is_streamed: b
     match text(kind) {
         b"message" => {
             for part in content.items() {
-                let [words, refusal, annotations] = part.pick(["text", "refusal", "annotations"]);
+                let [kind, words, refusal, annotations] = part.pick(["type", "text", "refusal", "annotations"]);
+                if !matches!(text(kind), b"" | b"output_text" | b"text" | b"refusal") {
+                    response.leave_out(text(kind));
+                    continue;
+                }
                 response.add(Kind::Text, unsent(words));
                 annotations.items().for_each(|annotation| response.annotate(annotation));
                 response.add(Kind::Refusal, unsent(refusal));
@@ -68,14 +115,11 @@ fn complete(response: &mut Response, number: u64, item: Json<'_>, is_streamed: b
             }
         }
         b"function_call" => {
+            response.unskip(number);
             name_call(response, number, item);
             response.add_arguments(number, unsent(arguments));
         }
-        b"image_generation_call" | b"custom_tool_call" => {
-            response.fault = Some("the response has an item that can't be translated");
-        }
-        // The provider's own searches and the like. The message has what came of them.
-        _ => {}
+        kind => skip(response, number, kind),
     }
     response.end_block(Some(number));
 }

@@ -25,3 +25,4 @@ mod requests;
 mod responses;
 mod support;
 mod to_responses;
+mod unknown;

@@ -85,9 +85,13 @@ impl Receiver<'_> {
         read_whole(call, route.endpoint, &response.headers, &bytes)?;
         if let Some(back) = back.take() {
             let reading = Box::new(call.meter.borrow().whole.clone());
-            let translated =
-                Box::pin(body::offload(request.owner(), &bytes, move |bytes| back.whole(bytes, &reading))).await?;
-            let translated = translated.map_err(|failure| within_success(call, failure))?;
+            let translate = move |bytes: &[u8]| {
+                let mut dropped = Vec::new();
+                back.whole_noting(bytes, &reading, &mut dropped).map(|translated| (translated, dropped))
+            };
+            let translated = Box::pin(body::offload(request.owner(), &bytes, translate)).await?;
+            let (translated, dropped) = translated.map_err(|failure| within_success(call, failure))?;
+            call.report.borrow_mut().dropped.extend(dropped);
             bytes =
                 Box::pin(buffer::counted_soon(translated.into(), reserver.reserve_answer())).await.map_err(no_room)?;
             set_type(&mut response.headers, "application/json");
