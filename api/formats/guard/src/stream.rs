@@ -2,7 +2,7 @@
 //! decided, and a [`Writer`] makes bytes again.
 //!
 //! Events keep their number and order, and only the texts in them change. A replacement stands in the event where its match
-//! begins.
+//! begins. Only an event whose texts are in no known format is dropped.
 
 mod batch;
 mod ending;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Event, WAITING_BYTES_MAX,
-    pieces::{Lane, Pieces},
+    pieces::{Filter, Lane, Pieces},
 };
 use crate::{Error, Question, service::Format, texts::Form};
 
@@ -20,6 +20,7 @@ pub struct Batch {
     is_at_line_end: bool,
     /// Whether it was one of a call's arguments.
     is_in_arguments: bool,
+    filter: Filter,
 }
 
 impl Batch {
@@ -33,7 +34,12 @@ impl Batch {
     /// # Errors
     /// If it can't be read.
     pub fn push(&mut self, event: Event) -> Result<Option<Event>, Error> {
-        let Pieces { texts, .. } = Pieces::of(&event)?;
+        let pieces = Pieces::of(&event)?;
+        if !self.filter.keeps(&pieces)? {
+            return Ok(None);
+        }
+
+        let Pieces { texts, .. } = pieces;
         if event.is_filler || texts.is_empty() && self.waiting.is_empty() {
             return Ok(Some(event));
         }
@@ -84,7 +90,8 @@ impl Batch {
     /// # Errors
     /// If that would break the arguments of a call.
     pub fn release(&mut self, question: &Question, new: &[String]) -> Result<Vec<Event>, Error> {
-        let Self { waiting, lanes, .. } = std::mem::take(self);
+        let Self { waiting, lanes, filter, .. } = std::mem::take(self);
+        self.filter = filter;
         if new.is_empty() {
             return Ok(waiting);
         }

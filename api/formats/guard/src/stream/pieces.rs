@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use octelium_llm::json::{Json, Member};
+use octelium_llm::json::{self, Json, Member};
 
 use super::Event;
 use crate::{
@@ -38,6 +38,41 @@ pub(super) struct Pieces<'a> {
     is_end: bool,
     /// Whether its format says the end of a text only by going on with another.
     has_no_blocks: bool,
+    format: Format,
+}
+
+/// Whether an event is understood.
+#[derive(Default, Clone, Copy)]
+enum Format {
+    /// It has no text, so that doesn't matter.
+    #[default]
+    Irrelevant,
+    Known,
+    /// Its texts may be pieces of anything, so they can't be checked.
+    Unknown,
+}
+
+/// Takes the events of an unknown format out of a stream whose format is known.
+#[derive(Default, Clone, Copy)]
+pub(super) struct Filter {
+    has_known: bool,
+    pub has_dropped: bool,
+}
+
+impl Filter {
+    /// Whether the event with these pieces goes on. Fails if the whole stream seems to be of an unknown format.
+    pub fn keeps(&mut self, pieces: &Pieces<'_>) -> Result<bool, Error> {
+        match pieces.format {
+            Format::Irrelevant => {}
+            Format::Known => self.has_known = true,
+            Format::Unknown if self.has_known => {
+                self.has_dropped = true;
+                return Ok(false);
+            }
+            Format::Unknown => return Err(Error::Unreadable("an event is of no known format")),
+        }
+        Ok(true)
+    }
 }
 
 /// A part of an event whose texts are pieces.
@@ -59,18 +94,18 @@ impl<'a> Pieces<'a> {
         if !event.has_json() {
             return Ok(pieces);
         }
+        if !event.data.starts_with(b"{") && json::check(&event.data).is_err() {
+            return Ok(Self { format: Format::Unknown, ..pieces });
+        }
         let mut texts = Vec::new();
         texts::each(&event.data, SHAPE, &mut |text| {
             texts.push(text);
             if texts.len() > 1 << 16 { Err(Error::Unreadable("an event has too many texts")) } else { Ok(()) }
         })?;
         let Some(parts) = pieces.parts(event) else {
-            return if texts.is_empty() {
-                Ok(pieces)
-            } else {
-                Err(Error::Unreadable("an event is of no known format"))
-            };
+            return Ok(if texts.is_empty() { pieces } else { Self { format: Format::Unknown, ..pieces } });
         };
+        pieces.format = Format::Known;
         if parts.len() > PARTS_MAX {
             return Err(Error::Unreadable("an event has too many parts"));
         }

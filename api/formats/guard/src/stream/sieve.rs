@@ -8,7 +8,7 @@ use std::{
 use super::{
     Event, WAITING_BYTES_MAX,
     envelope::Envelope,
-    pieces::{Lane, Pieces, SHAPE},
+    pieces::{Filter, Lane, Pieces, SHAPE},
 };
 use crate::{
     Error, Scanner, escapes,
@@ -30,6 +30,7 @@ pub struct Sieve {
     waiting_bytes: usize,
     /// That of the last event.
     envelope: Option<Envelope>,
+    filter: Filter,
 }
 
 /// Reads a lane.
@@ -100,12 +101,13 @@ impl Sieve {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             envelope: None,
+            filter: Filter::default(),
         }
     }
 
-    /// Whether it has replaced anything.
+    /// Whether it has replaced or dropped anything.
     pub fn has_changed(&self) -> bool {
-        self.scanner.has_changed()
+        self.scanner.has_changed() || self.filter.has_dropped
     }
 
     /// About how much memory it holds.
@@ -124,7 +126,7 @@ impl Sieve {
                 return Err(Error::Unreadable("more than 8 MiB of events wait for the end of a possible match"));
             }
             Some(mut event) => {
-                let slots = self.read(&mut event)?;
+                let Some(slots) = self.read(&mut event)? else { return Ok(()) };
                 if slots.is_empty() && self.waiting.is_empty() {
                     out.push(event);
                     return Ok(());
@@ -153,16 +155,22 @@ impl Sieve {
         Ok(())
     }
 
-    fn read(&mut self, event: &mut Event) -> Result<Vec<Slot>, Error> {
+    /// `None` if the event is dropped.
+    fn read(&mut self, event: &mut Event) -> Result<Option<Vec<Slot>>, Error> {
         if let Some(envelope) = &self.envelope
             && let Some((text, written)) = envelope.text_of(event)
         {
             let slot = self.add(envelope.place, written, &escapes::decode(text, true).0)?;
             event.is_repeated = true;
-            return Ok(slot.map_or_else(Vec::new, |slot| vec![slot]));
+            return Ok(Some(slot.map_or_else(Vec::new, |slot| vec![slot])));
         }
         self.envelope = None;
-        let (pieces, mut slots) = (Pieces::of(event)?, Vec::new());
+        let pieces = Pieces::of(event)?;
+        if !self.filter.keeps(&pieces)? {
+            return Ok(None);
+        }
+
+        let mut slots = Vec::new();
         for (text, lane) in &pieces.texts {
             let Some(lane) = lane else {
                 let changed = self.scanner.whole(text, SHAPE)?;
@@ -176,7 +184,7 @@ impl Sieve {
             }
         }
         self.pause(|lane| pieces.pauses(lane))?;
-        Ok(slots)
+        Ok(Some(slots))
     }
 
     /// Continues the lane at this place. A text that is known to stay as it is needs no slot.

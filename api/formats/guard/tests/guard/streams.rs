@@ -212,6 +212,31 @@ fn whole_texts_among_pieces_are_read_on_their_own() {
 }
 
 #[test]
+fn an_unknown_block_is_read_and_an_event_of_no_known_format_is_dropped_alone() {
+    let key = aws_key();
+    let (start, end) = key.split_at(9);
+    let delta = |text: &str| json!({ "type": "content_block_delta", "delta": { "type": "mood_delta", "mood": text } });
+    let block = json!({ "type": "content_block_start", "content_block": { "type": "hologram", "caption": key } });
+    let events = [block, delta(start), json!({ "novel": key }), delta(end), json!({ "type": "notice", "note": key })];
+    let sent = events.map(|event| format!("data: {event}\n\n")).join("data: still here\n\n");
+
+    let (got, error) = guard(redactor(), &(Framing::Sse, sent.clone().into()), 7);
+    let got = String::from_utf8(got).unwrap();
+    assert_eq!((got.matches("data:").count(), got.matches("[REDACTED").count(), error), (4, 3, None), "{got}");
+    assert!(!got.contains(start) && !got.contains(end), "{got}");
+
+    let mut splitter = Splitter::new(Framing::Sse, 4096);
+    let mut batch = Batch::default();
+    let mut rest = Bytes::from(sent);
+    let mut released = 0;
+    while let Some(event) = splitter.next(&mut rest).unwrap() {
+        assert!(batch.push(event).unwrap().is_none());
+        released += batch.release(&batch.question(&Format::Webhook).unwrap(), &[]).unwrap().len();
+    }
+    assert_eq!(released, 4);
+}
+
+#[test]
 fn streams_that_cannot_be_read_end() {
     let is_unreadable = |scanner, sent| matches!(guard(scanner, &sent, 4096), (_, Some(Error::Unreadable(_))));
     for sent in [
