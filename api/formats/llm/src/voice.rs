@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 pub use self::{
     address::{Address, model_in_query},
-    client::{ClientEvent, Content, ContentKind},
+    client::{ClientEvent, Content, ContentKind, Unknown},
     edits::{Edits, error_event, session_update, with_new_handle},
     tracker::{Event, Key, Tracker, Work},
 };
@@ -50,7 +50,11 @@ pub fn transcription_prompt(model: Arc<str>) -> Prompt {
 
 /// Refuses something by the name that the caller gave it.
 fn unsupported(name: &str) -> Invalid {
-    Invalid::Unsupported(name.escape_default().take(QUOTED_CHARACTERS_MAX).collect())
+    Invalid::Unsupported(quoted(name))
+}
+
+fn quoted(name: &str) -> String {
+    name.escape_default().take(QUOTED_CHARACTERS_MAX).collect()
 }
 
 /// The size of what so much Base64 holds.

@@ -147,7 +147,7 @@ async fn a_close_passes_on_after_the_last_message(site: &Site) {
 
 async fn bad_frames_of_a_caller_reach_no_provider(site: &Site) {
     let mut live = site.connect(LIVE).await;
-    let unknown = json!({ "type": "é".repeat(200) }).to_string();
+    let misplaced = json!({ "type": "response.cancel", "session": {} }).to_string();
     let compressed = TEXT | 0x40;
     for (bytes, close_code, code) in [
         (vec![TEXT, 2, b'{', b'}'], 1002, "REQUEST_MALFORMED"),
@@ -157,7 +157,7 @@ async fn bad_frames_of_a_caller_reach_no_provider(site: &Site) {
         (header(PING, 126), 1002, "REQUEST_MALFORMED"),
         (live.encode(TEXT, b"\"\xff\""), 1007, "BODY_INVALID"),
         (live.encode(TEXT, b"{\"type\":"), 1007, "BODY_INVALID"),
-        (live.encode(TEXT, unknown.as_bytes()), 1008, "PROMPT_INVALID"),
+        (live.encode(TEXT, misplaced.as_bytes()), 1008, "PROMPT_INVALID"),
         (header(TEXT, u64::MAX), 1009, "BODY_TOO_LARGE"),
         ([live.encode(FIRST, b"{"), header(FINAL, MESSAGE_BYTES_MAX as u64)].concat(), 1009, "BODY_TOO_LARGE"),
     ] {

@@ -90,6 +90,60 @@ async fn rules_hold_for_a_handshake_and_for_each_message() {
     a_handle_carries_the_marks_of_its_conversation(&site).await;
 }
 
+#[tokio::test]
+async fn an_unknown_event_is_refused_alone() {
+    let site = Site::new(Gateway::start().await).await;
+    for protocol in Protocol::ALL {
+        let mut conversation = site.open(protocol, 0, &site.gateway.ann).await;
+        conversation.begin("one").await;
+        if protocol == Protocol::OpenAi {
+            conversation.caller.send(&json!({ "type": "novel", "event_id": "mine" })).await;
+            let error = conversation.caller.next().await["error"].take();
+            assert!(error["event_id"] == "mine" && error["message"].to_string().contains("`novel`"), "{error}");
+        } else {
+            conversation.caller.send(&json!({ "novel": {} })).await;
+        }
+
+        conversation.provider.pass(&json!({ "type": "news", "news": {} }), &mut conversation.caller).await;
+        conversation.end("one", 10).await;
+        // This would find the unknown event at the provider.
+        conversation.respond("two", 10).await;
+        conversation.hang_up().await;
+        assert_eq!(site.charges(&conversation.agent).await.len(), 2);
+        let records = site.gateway.nodes[0].records(&conversation.agent);
+        assert!(records.iter().any(|record| record["entry"]["info"]["llm"]["dropped"] == json!(["novel"])));
+    }
+}
+
+#[tokio::test]
+async fn rules_decide_geminis_update_and_remember_its_tools() {
+    let site = Site::new(Gateway::start().await).await;
+    let denying = |condition: &str| {
+        let mut service = site.provider.service(&site.gateway, "ai", json!({}));
+        service["spec"]["authorization"] = inline(&[rule("ALLOW", "true"), rule("DENY", condition)]);
+        [service]
+    };
+    let open = async || {
+        let live = site.open(Protocol::Gemini, 0, &site.gateway.ann).await;
+        (live.caller, live.provider)
+    };
+    let tool = |name: &str| json!({ "contextUpdate": { "tools": { "tools": [{ "functionDeclarations": [{ "name": name }] }] } } });
+    let instruction = |text: &str| json!({ "contextUpdate": { "systemInstruction": { "parts": [{ "text": text }] } } });
+
+    site.gateway
+        .apply(&denying(r#""shell" in ctx.request.llm.toolNames || "swordfish" in ctx.request.llm.texts"#))
+        .await;
+    assert_refused(open().await, &tool("shell"), "DENIED").await;
+    assert_refused(open().await, &instruction("swordfish"), "DENIED").await;
+    let (mut caller, mut provider) = open().await;
+    for update in [tool("find"), instruction("Be brief.")] {
+        caller.pass(&update, &mut provider).await;
+    }
+
+    site.gateway.apply(&denying(r#""find" in ctx.request.llm.toolNames"#)).await;
+    assert_refused((caller, provider), &json!({ "realtimeInput": { "text": "Hello" } }), "DENIED").await;
+}
+
 async fn a_missing_transcription_model_is_told_with_its_remedy(site: &Site) {
     const MODEL: &str = "gpt-4o-mini-transcribe";
     serve_short(site, "short", true, &[]).await;

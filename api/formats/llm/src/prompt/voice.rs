@@ -9,7 +9,10 @@ use crate::{
     references::{self, Kind},
 };
 
-pub(crate) const GEMINI_MESSAGES: &[&str; 4] = &["setup", "clientContent", "realtimeInput", "toolResponse"];
+pub(crate) const GEMINI_MESSAGES: &[&str; 5] =
+    &["setup", "clientContent", "realtimeInput", "toolResponse", "contextUpdate"];
+/// The members of a `contextUpdate`.
+pub(crate) const UPDATED: &[&str; 2] = &["systemInstruction", "tools"];
 /// The members that limit a response: the current one, and that of OpenAI's beta.
 pub(crate) const MAXIMA: [&str; 2] = ["max_output_tokens", "max_response_output_tokens"];
 /// The settings that hold the caller's own JSON, in which `model` means nothing.
@@ -136,9 +139,12 @@ impl<'a> Reader<'a, '_> {
     }
 
     fn live_message(&mut self, message: Json<'a>) -> Result<(), Invalid> {
-        let [setup, content, input, results] = pick(message.members(), GEMINI_MESSAGES, Protocol::Gemini)?;
+        let [setup, content, input, results, update] = pick(message.members(), GEMINI_MESSAGES, Protocol::Gemini)?;
         if setup.is_set() {
             self.live_setup(setup)?;
+        }
+        if update.is_set() {
+            self.live_update(update)?;
         }
 
         let [turns] = pick(content.members(), &["turns"], Protocol::Gemini)?;
@@ -162,6 +168,20 @@ impl<'a> Reader<'a, '_> {
 
         self.settings(setup, &["systemInstruction", "tools", "generationConfig"])?;
         refuse_stored(setup)
+    }
+
+    fn live_update(&mut self, update: Json<'a>) -> Result<(), Invalid> {
+        Models::default().refuse_others(update, 0)?;
+        let [instruction, wrapper] = pick(update.members(), UPDATED, Protocol::Gemini)?;
+        if wrapper.is_set() && !wrapper.is_object() {
+            return Err(Invalid::Member("tools", "must be an object with a list of `tools`"));
+        }
+
+        if instruction.is_set() {
+            self.member("systemInstruction", instruction)?;
+        }
+        self.settings(wrapper, &["tools"])?;
+        refuse_stored(update)
     }
 
     fn voice_items(&mut self, items: Json<'a>) -> Result<(), Invalid> {

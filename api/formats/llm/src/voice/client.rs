@@ -2,15 +2,18 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{decoded_bytes, unsupported};
+use super::{decoded_bytes, quoted, unsupported};
 use crate::{
     Invalid, Prompt, Protocol, Recognized,
-    json::{self, Json, Member, repeated},
+    json::{self, Json, Member, repeated, resembled},
     prompt::{
         pick,
-        voice::{GEMINI_MESSAGES, Models, is_audio},
+        voice::{GEMINI_MESSAGES, Models, UPDATED, is_audio},
     },
 };
+
+/// OpenAI's limit.
+const EVENT_ID_BYTES_MAX: usize = 512;
 
 /// A caller's message.
 #[derive(Debug)]
@@ -24,6 +27,17 @@ pub enum ClientEvent {
     Control,
     /// It needs a decision.
     Content(Box<Content>),
+    /// No rule could tell what it does, so it must not reach the provider. The conversation goes on.
+    Unknown(Box<Unknown>),
+}
+
+/// A message, or a member of one, that the gateway doesn't know.
+#[derive(Debug)]
+pub struct Unknown {
+    /// The beginning of its name, escaped.
+    pub name: String,
+    /// The caller's ID of the event.
+    pub event_id: Option<String>,
 }
 
 /// A message with settings or input.
@@ -47,6 +61,8 @@ pub struct Content {
 pub enum ContentKind {
     /// `session.update` or `setup`.
     Session,
+    /// Gemini's `contextUpdate`, which replaces the instructions or tools of its `setup`.
+    Update,
     /// Text, images or the results of tools.
     Input,
     /// `response.create`.
@@ -57,7 +73,7 @@ impl ClientEvent {
     /// Validates and reads a message.
     ///
     /// # Errors
-    /// If it is unknown or ambiguous, or asks for something that would get around policies or budgets.
+    /// If it is ambiguous, or asks for something that would get around policies or budgets.
     pub fn read(route: &Recognized, message: &[u8]) -> Result<Self, Invalid> {
         if let Some(bytes) = usual_audio(route.protocol, message)? {
             return Ok(Self::Audio { bytes });
@@ -76,12 +92,12 @@ impl ClientEvent {
         let members = Json::new(message).members();
         let [name, audio, session, item] = pick(members, &["type", "audio", "session", "item"], Protocol::OpenAi)?;
         let name = name.text().ok_or(Invalid::Member("type", "must name an event"))?;
-        if session.is_set() && name != "session.update" {
-            return Err(Invalid::Member("session", "belongs to `session.update`"));
-        }
+        let misplaced = Invalid::Member("session", "belongs to `session.update`");
+        let without_session = |event| if session.is_set() { Err(misplaced.clone()) } else { Ok(event) };
 
         let kind = match &*name {
-            "input_audio_buffer.append" => return Ok(Self::Audio { bytes: decoded_bytes(audio.raw()) }),
+            "input_audio_buffer.append" => return without_session(Self::Audio { bytes: decoded_bytes(audio.raw()) }),
+            "conversation.item.create" | "response.create" if session.is_set() => return Err(misplaced),
             "session.update" => ContentKind::Session,
             "conversation.item.create" => ContentKind::Input,
             "response.create" => ContentKind::Response,
@@ -92,8 +108,8 @@ impl ClientEvent {
             | "conversation.item.retrieve"
             | "conversation.item.truncate"
             | "response.cancel"
-            | "pong" => return Ok(Self::Control),
-            other => return Err(unsupported(other)),
+            | "pong" => return without_session(Self::Control),
+            other => return Ok(Self::unknown(other.as_bytes(), Json::new(message).get("event_id"))),
         };
 
         let mut content = Content::read(kind, route, message)?;
@@ -103,6 +119,10 @@ impl ClientEvent {
     }
 
     fn of_gemini(route: &Recognized, message: &[u8]) -> Result<Self, Invalid> {
+        if let Some(unknown) = Self::unknown_member(Json::new(message), GEMINI_MESSAGES) {
+            return Ok(unknown);
+        }
+
         let mut members = Json::new(message).members();
         let first = members.next().ok_or(Invalid::Member("setup", "or another message is missing"))?;
         if let Some(second) = members.next() {
@@ -110,7 +130,7 @@ impl ClientEvent {
         }
 
         let key = first.key.clone();
-        let all @ [setup, turns, input, _] = pick(std::iter::once(first), GEMINI_MESSAGES, Protocol::Gemini)?;
+        let all @ [setup, turns, input, _, update] = pick(std::iter::once(first), GEMINI_MESSAGES, Protocol::Gemini)?;
         if !all.into_iter().any(Json::is_object) {
             return Err(unsupported(&String::from_utf8_lossy(&key)));
         }
@@ -120,6 +140,12 @@ impl ClientEvent {
             return Ok(event);
         }
 
+        let [tools] = pick(update.members(), &["tools"], Protocol::Gemini)?;
+        if let Some(unknown) = Self::unknown_member(update, UPDATED).or_else(|| Self::unknown_member(tools, &["tools"]))
+        {
+            return Ok(unknown);
+        }
+
         let [resumption] = pick(setup.members(), &["sessionResumption"], Protocol::Gemini)?;
         let [handle] = pick(resumption.members(), &["handle"], Protocol::Gemini)?;
         if resumption.is_set() && !resumption.is_object() || handle.is_set() && handle.escaped().is_none() {
@@ -127,11 +153,26 @@ impl ClientEvent {
         }
         let [is_complete] = pick(turns.members(), &["turnComplete"], Protocol::Gemini)?;
 
-        let kind = if setup.is_set() { ContentKind::Session } else { ContentKind::Input };
+        let kind = match () {
+            () if setup.is_set() => ContentKind::Session,
+            () if update.is_set() => ContentKind::Update,
+            () => ContentKind::Input,
+        };
         let mut content = Content::read(kind, route, message)?;
         content.handle = handle.text().filter(|handle| !handle.is_empty()).map(Into::into);
         content.asks_for_response = is_complete.raw() == b"true" || input.get("text").is_set();
         Ok(Self::Content(content))
+    }
+
+    fn unknown(name: &[u8], event_id: Json<'_>) -> Self {
+        let event_id = event_id.text().filter(|id| id.len() <= EVENT_ID_BYTES_MAX).map(Into::into);
+        Self::Unknown(Box::new(Unknown { name: quoted(&String::from_utf8_lossy(name)), event_id }))
+    }
+
+    /// The first member of an object that no server would take for one of `names`.
+    fn unknown_member(object: Json<'_>, names: &[&str]) -> Option<Self> {
+        let other = object.members().find(|member| resembled(&member.key, names.iter().copied()).is_none())?;
+        Some(Self::unknown(&other.key, Json::default()))
     }
 
     /// What Gemini's `realtimeInput` is, unless it has text or images.
@@ -150,7 +191,7 @@ impl ClientEvent {
                 b"text" | b"video" => has_content = true,
                 b"activityStart" | b"activity_start" | b"activityEnd" | b"activity_end" | b"audioStreamEnd"
                 | b"audio_stream_end" => {}
-                other => return Err(unsupported(&String::from_utf8_lossy(other))),
+                other => return Ok(Some(Self::unknown(other, Json::default()))),
             }
         }
         Ok((!has_content).then_some(if bytes > 0 { Self::Audio { bytes } } else { Self::Control }))

@@ -95,8 +95,9 @@ pub fn session_update(session: &[u8]) -> Vec<u8> {
     [br#"{"type":"session.update","session":"#, session, b"}"].concat()
 }
 
-/// An `error` event of OpenAI's protocol.
-pub fn error_event(code: &str, message: &str, event_id: &str) -> Vec<u8> {
-    let error = serde_json::json!({ "type": "invalid_request_error", "code": code, "message": message });
+/// An `error` event of OpenAI's protocol. `cause` is the ID of the caller's event that it is about.
+pub fn error_event(code: &str, message: &str, event_id: &str, cause: Option<&str>) -> Vec<u8> {
+    let error =
+        serde_json::json!({ "type": "invalid_request_error", "code": code, "message": message, "event_id": cause });
     serde_json::json!({ "type": "error", "event_id": event_id, "error": error }).to_string().into_bytes()
 }

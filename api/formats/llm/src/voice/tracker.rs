@@ -131,7 +131,7 @@ impl Tracker {
                 self.heard_bytes += bytes;
                 self.buffered_bytes += bytes;
             }
-            ClientEvent::Control => {}
+            ClientEvent::Control | ClientEvent::Unknown(_) => {}
             ClientEvent::Content(content) => {
                 // Gemini answers all that it was asked in one response.
                 let asked_max = if self.protocol == Protocol::Gemini { 1 } else { OPEN_MAX };

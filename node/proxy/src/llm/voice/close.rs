@@ -106,7 +106,7 @@ fn refuse(rejection: &Rejection, outer: &Exchange, caller: &mut Socket) {
 
     // Gemini has no event for errors, and its SDK would take one for `setupComplete`.
     if call.protocol != Protocol::Gemini {
-        caller.send(Message::text(error_event(name, &sentence, &id)));
+        caller.send(Message::text(error_event(name, &sentence, &id, None)));
     }
 
     let mut reason = format!("{}: {sentence}", rejection.code.text());

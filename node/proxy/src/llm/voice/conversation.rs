@@ -9,10 +9,11 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use octelium_http1::Switched;
 use octelium_llm::{
-    Prompt, Protocol,
-    voice::{self, ClientEvent, Content, ContentKind, Edits, Event, Tracker},
+    Invalid, Prompt, Protocol,
+    voice::{self, ClientEvent, Content, ContentKind, Edits, Event, Tracker, Unknown},
 };
 use octelium_plugins::buffer;
+use octelium_translate::note_dropped;
 use tokio::time::Instant;
 
 pub(super) use super::admit::Opening;
@@ -36,6 +37,7 @@ use crate::{
         diagnosis,
         failed::ERROR_BYTES_MAX,
         files::invalid,
+        refusal,
     },
     respond::{Code, Rejection},
 };
@@ -48,6 +50,14 @@ pub(super) struct Opened {
     pub provider: Switched,
     /// What the provider is sent before anything else.
     pub first: Vec<Bytes>,
+}
+
+/// What becomes of a caller's message that doesn't end the conversation.
+pub(super) enum Verdict {
+    /// The provider gets it, or this in its place.
+    Pass(Option<Bytes>),
+    /// The provider gets nothing, and the caller this event if its protocol has one.
+    Refuse(Option<Bytes>),
 }
 
 /// Dropping it charges what is under way, and frees the rest.
@@ -108,7 +118,10 @@ impl Conversation {
         };
         let mut first = Vec::from_iter(conversation.take_update());
         if let Some(settings) = settings {
-            first.push(conversation.on_caller(outer, &settings).await?.unwrap_or(settings));
+            let Verdict::Pass(edited) = conversation.on_caller(outer, &settings).await? else {
+                return Err(invalid("a conversation must begin with its settings"));
+            };
+            first.push(edited.unwrap_or(settings));
         }
         Ok(Opened { conversation, provider: socket, first })
     }
@@ -118,15 +131,28 @@ impl Conversation {
         self.maximum.take_update()
     }
 
-    /// Returns what the provider gets in place of a caller's message, if that differs.
-    pub async fn on_caller(&mut self, outer: &mut Exchange, message: &Bytes) -> Result<Option<Bytes>, Rejection> {
+    /// Decides about a caller's message.
+    pub async fn on_caller(&mut self, outer: &mut Exchange, message: &Bytes) -> Result<Verdict, Rejection> {
         let event = read(&self.decider.call, outer, message).await?;
         let edited = match &event {
             ClientEvent::Content(content) => Box::pin(self.admit(outer, content, message)).await?,
             ClientEvent::Audio { .. } | ClientEvent::Control => None,
+            ClientEvent::Unknown(unknown) => return Ok(Verdict::Refuse(self.refuse(outer, unknown))),
         };
         self.tracker.sent(&event);
-        Ok(edited)
+        Ok(Verdict::Pass(edited))
+    }
+
+    /// Names the message in the conversation's record, and returns the event that tells the caller. Gemini has none for errors.
+    #[cold]
+    fn refuse(&self, outer: &Exchange, Unknown { name, event_id }: &Unknown) -> Option<Bytes> {
+        let call = &self.decider.call;
+        note_dropped(&mut call.report.borrow_mut().dropped, name);
+        (call.protocol != Protocol::Gemini).then(|| {
+            let id = outer.request.id;
+            let (code, sentence) = refusal::told(call, &admit::invalid(Invalid::Unsupported(name.clone())), id);
+            voice::error_event(code, &sentence, &id.to_string(), event_id.as_deref()).into()
+        })
     }
 
     async fn admit(
@@ -162,13 +188,18 @@ impl Conversation {
         let mut output_max = allowed.candidate().output_max.filter(|_| is_settings);
         match content.kind {
             ContentKind::Response => output_max = Box::pin(self.charges.ask(outer, allowed)).await?,
-            ContentKind::Session | ContentKind::Input => Box::pin(self.charges.follow(outer, allowed)).await?,
+            ContentKind::Session | ContentKind::Update | ContentKind::Input => {
+                Box::pin(self.charges.follow(outer, allowed)).await?
+            }
         }
         if protocol == Protocol::OpenAi && output_max != prompt.output_max {
             output_max = output_max.map(|max| max.min(OUTPUT_MAX));
         }
-        if is_settings {
-            self.session = prompt;
+        match content.kind {
+            ContentKind::Session => self.session = prompt,
+            // The maximum stays that of the `setup`.
+            ContentKind::Update => self.session = Prompt { output_max: self.session.output_max, ..prompt },
+            ContentKind::Input | ContentKind::Response => {}
         }
 
         let edit = move |message: &[u8]| {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     close::{self, Ending},
-    conversation::{Conversation, Opened, Opening},
+    conversation::{Conversation, Opened, Opening, Verdict},
     socket::{Message, Side, Socket},
 };
 use crate::{
@@ -54,6 +54,7 @@ async fn serve(mut guard: ResponseGuard, opening: Opening, stream: Switched, tim
                 caller: &mut caller,
                 provider: &mut provider,
                 last_sender: Side::Caller,
+                has_unsent_refusal: false,
                 timer: Timer::default(),
                 write_timeout: timeouts.write_timeout,
                 idle_timeout,
@@ -96,6 +97,8 @@ struct Relay<'a> {
     provider: &'a mut Socket,
     /// The other side is read first, so that neither can starve the other.
     last_sender: Side,
+    /// A caller that doesn't read its refusals must not make more of them.
+    has_unsent_refusal: bool,
     /// All time limits are checked at its ticks, so that a message costs no timer.
     timer: Timer,
     write_timeout: Duration,
@@ -114,9 +117,17 @@ impl Relay<'_> {
     async fn step(&mut self) -> Result<(), Ending> {
         match poll_fn(|cx| self.poll_event(cx)).await? {
             Event::Message(Side::Caller, Message { kind, payload }) => {
-                let edited = self.conversation.on_caller(self.outer, &payload).await?;
-                self.send_update();
-                self.provider.send(Message { kind, payload: edited.unwrap_or(payload) });
+                match self.conversation.on_caller(self.outer, &payload).await? {
+                    Verdict::Pass(edited) => {
+                        self.send_update();
+                        self.provider.send(Message { kind, payload: edited.unwrap_or(payload) });
+                    }
+                    Verdict::Refuse(Some(event)) => {
+                        self.caller.send(Message::text(event));
+                        self.has_unsent_refusal = true;
+                    }
+                    Verdict::Refuse(None) => {}
+                }
             }
             Event::Message(Side::Provider, Message { kind, payload }) => {
                 let edited = self.conversation.on_provider(self.outer, &payload).await?;
@@ -149,8 +160,10 @@ impl Relay<'_> {
             return Poll::Ready(Err(rejection.into()));
         }
 
-        let may_read_caller = self.provider.flush(cx);
+        let is_provider_flushed = self.provider.flush(cx);
         let may_read_provider = self.caller.flush(cx);
+        self.has_unsent_refusal &= !may_read_provider;
+        let may_read_caller = is_provider_flushed && !self.has_unsent_refusal;
         if self.timer.poll_after(UPDATE_INTERVAL, cx).is_ready() {
             self.timer.clear();
             return Poll::Ready(Ok(Event::Tick));

@@ -13,7 +13,7 @@ const REFUSED: &str = r#"
 duplicate      {"type":"input_audio_buffer.append","audio":"AAAA","t\u0079pe":"response.create"}
 spelled        {"type":"input_audio_buffer.append","Type":"response.create"}
 belongs        {"type":"response.cancel","session":{"model":"m"}}
-`session.new`  {"type":"session.new"}
+belongs        {"type":"response.create","session":{"model":"m"}}
 `realtime`     {"type":"session.update","session":{"type":"transcription"}}
 `prompt`       {"type":"session.update","session":{"prompt":{"id":"p"}}}
 name           {"type":"session.update","session":{"model":["m"]}}
@@ -26,7 +26,10 @@ stored         {"type":"conversation.item.create","item":{"content":[{"file_id":
 `setup`        {"realtimeInput":{},"setup":{"model":"m"}}
 `realtime_     {"realtimeInput":{"audio":{"mimeType":"audio/pcm"}},"realtime_input":[{"text":"t"}]}
 two            {"realtimeInput":{"audio":{"mime_type":"image/png","mimeType":"audio/pcm"}}}
-`other`        {"realtimeInput":{"other":1}}
+only           {"contextUpdate":{"tools":{"tools":[{"advisor":{"model":"m"}}]}}}
+object         {"contextUpdate":{"tools":[{"googleSearch":{}}]}}
+spelled        {"contextUpdate":{"Tools":{"tools":[{"googleSearch":{}}]}}}
+stored         {"contextUpdate":{"systemInstruction":{"parts":[{"fileData":{"fileUri":"files/f"}}]}}}
 name           {"setup":{}}
 two            {"setup":{"model":"m","sessionResumption":{},"session_resumption":{"handle":"h"}}}
 object         {"setup":{"model":"m","sessionResumption":[{"handle":"h"}]}}
@@ -39,6 +42,21 @@ fn what_would_get_around_rules_is_refused() {
         let protocol = if message.contains("\"type\"") { OpenAi } else { Gemini };
         let error = ClientEvent::read(&route(protocol), message.as_bytes()).expect_err(message);
         assert!(error.to_string().contains(expected), "{message}: {error}");
+    }
+}
+
+#[test]
+fn an_unknown_message_is_named() {
+    for (protocol, message, name) in [
+        (OpenAi, r#"{"type":"session.new","session":{"model":"m"}}"#, "session.new"),
+        (Gemini, r#"{"other":{}}"#, "other"),
+        (Gemini, r#"{"clientContent":{},"other":1}"#, "other"),
+        (Gemini, r#"{"realtimeInput":{"text":"t","other":1}}"#, "other"),
+        (Gemini, r#"{"contextUpdate":{"generationConfig":{"maxOutputTokens":9}}}"#, "generationConfig"),
+        (Gemini, r#"{"contextUpdate":{"tools":{"added":[{"googleSearch":{}}]}}}"#, "added"),
+    ] {
+        let event = ClientEvent::read(&route(protocol), message.as_bytes());
+        assert!(matches!(&event, Ok(ClientEvent::Unknown(unknown)) if unknown.name == name), "{message}: {event:?}");
     }
 }
 
@@ -56,6 +74,9 @@ fn rules_see_all_models_tools_and_texts() {
         };
         script.lines().filter_map(|line| line.strip_prefix('>')).map(describe).collect()
     };
+
+    let update = r#">{"context_update":{"system_instruction":{"parts":[{"text":"Hush."}]},"tools":{"tools":[{"google_search":{}}]}}}"#;
+    assert_eq!(seen(Gemini, update), ["||googleSearch|0|Hush."]);
 
     let audio = "Audio { bytes: 6 }";
     assert_eq!(seen(OpenAi, SPEECH), ["voice|ears|find|0|Be brief.", audio]);
