@@ -46,6 +46,11 @@ const WORDS: [(Cause, &[&str]); 3] = [
             "prompt exceeds max length",                  // Z.ai
             "prompt token count of",                      // GitHub Copilot
             "tokens, which exceeds the max limit",        // Perplexity
+            "too_many_prompt_tokens",                     // Perplexity
+            "while limit is",                             // Cerebras
+            "prompt: length: 1..",                        // Claude's older API on Bedrock
+            "request payload size exceeds",               // Gemini
+            "input text length should not exceed",        // NLP Cloud
             "`inputs` tokens + `max_new_tokens` must be", // Together and Hugging Face
             "exceeded this model context window",         // Cloudflare
             "\"max tokens of ",                           // Snowflake

@@ -152,8 +152,8 @@ fn lacks_completions(provider: Provider, body: Json<'_>) -> bool {
     dialect.lacks_completions || is_lacked
 }
 
-/// Only OpenAI's own models get the items in which Codex sends its tools and its agents' messages. Other servers of Responses refuse
-/// them, or ignore them as DeepSeek does. An unknown host may stand in front of OpenAI.
+/// Only OpenAI's own models get the items in which Codex sends its tools and its agents' messages, or asks for a compaction. Other
+/// servers of Responses refuse them, or ignore them as DeepSeek does. An unknown host may stand in front of OpenAI.
 fn lacks_agent_items(provider: Provider, model: &str) -> bool {
     let is_hosted_by_openai = model.contains("gpt-") && !model.contains("gpt-oss");
     !is_hosted_by_openai && provider.known.is_some_and(|known| !OPENAI_HOSTS.contains(&&*known.name))
@@ -161,7 +161,7 @@ fn lacks_agent_items(provider: Provider, model: &str) -> bool {
 
 /// Unless the request needs the provider's store, which no translation reaches.
 fn has_agent_items(body: &[u8]) -> bool {
-    let kinds = ["additional_tools", "agent_message"];
+    let kinds = ["additional_tools", "agent_message", "compaction_trigger"];
     if kinds.iter().all(|kind| memchr::memmem::find(body, kind.as_bytes()).is_none()) {
         return false;
     }

@@ -38,6 +38,8 @@ fn other_servers_of_responses_get_codexs_own_items_as_chat() {
     for (model, first, is_translated) in [
         ("deepseek/deepseek-v4-pro", &tools, true),
         ("deepseek/deepseek-v4-pro", &from_agent(CIPHERTEXT), true),
+        ("deepseek/deepseek-v4-pro", &json!({ "type": "compaction_trigger" }), true),
+        ("openai/gpt-5.6", &json!({ "type": "compaction_trigger" }), false),
         ("deepseek/deepseek-v4-pro", &user, false),
         ("openai/gpt-5.6", &tools, false),
         ("openrouter/openai/gpt-5.6", &tools, false),
