@@ -26,6 +26,7 @@ mod providers;
 mod retries;
 mod streams;
 mod targets;
+mod tool_models;
 mod untyped;
 mod usage;
 

@@ -186,6 +186,26 @@ impl Resolved<'_> {
     }
 }
 
+impl<'a> Resolved<'a> {
+    /// The names by which callers ask this model's provider for `model`, each with what it resolves to. An alias that only falls back
+    /// to it is none of them.
+    pub fn names_beside(&self, model: &'a str) -> Vec<(String, Self)> {
+        let mut names = Vec::new();
+        for entry in &self.models.routes {
+            let targets = entry.targets.iter().enumerate();
+            for (place, target) in targets.filter(|(_, target)| target.provider == self.target.provider) {
+                let name = target.asked_for(entry, model).unwrap_or_else(|| entry.name.to_string());
+                let is_reached = self.models.find(&name).is_some_and(|found| Arc::ptr_eq(found, entry));
+                let sent = target.model_for(&name);
+                if is_reached && is_same(&sent, model) && (place == 0 || name.ends_with(&*sent)) {
+                    names.push((name, Resolved { models: self.models, entry, target, sent: model.into() }));
+                }
+            }
+        }
+        names
+    }
+}
+
 impl Route {
     /// The providers' models behind a name in any configuration, since rules are asked before one is chosen.
     pub fn resolve<'a>(&'a self, asked: &'a str) -> impl Iterator<Item = Resolved<'a>> {

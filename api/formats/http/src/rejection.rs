@@ -115,7 +115,7 @@ codes! {
     BatchUnsettled = "BATCH_UNSETTLED", CONFLICT,
     /// A guard has refused the request.
     GuardDenied = "GUARD_DENIED", BAD_REQUEST,
-    /// A plugin has refused the request's instructions, tools or model.
+    /// The request's instructions, tools or model aren't allowed.
     PromptDenied = "PROMPT_DENIED", BAD_REQUEST,
     /// A guard has withheld the response.
     GuardBlocked = "GUARD_BLOCKED", BAD_GATEWAY,

@@ -6,6 +6,7 @@ mod interactions;
 mod media;
 mod passed;
 mod spelling;
+mod tool_models;
 mod tools;
 pub(crate) mod voice;
 
@@ -71,6 +72,8 @@ pub struct Prompt {
     pub items: u64,
     /// The names of its tools, sorted.
     pub tools: Vec<Arc<str>>,
+    /// The models that the provider would use for its tools, by the provider's names.
+    pub tool_models: Vec<Arc<str>>,
     /// The size of the largest tool's definition.
     pub tool_bytes_max: usize,
     /// What its messages have, if it is a request of Chat.

@@ -62,7 +62,7 @@ pub(super) fn reasoning(request: &Request) -> Option<&Reasoning> {
     of(request)?.reasoning.as_ref()
 }
 
-/// What a rehearsal can tell without the body: why no model would be found for a call.
+/// What a rehearsal can tell without the body: why no model would be found for a call, or its tools be refused.
 pub(crate) fn obstacle(call: &Call, exchange: &Exchange, models: &Models) -> Option<Rejection> {
     let names_model = call.route.as_ref().is_some_and(|route| route.endpoint.names_model());
     let asked = &*call.prompt.get().filter(|_| names_model)?.model;
@@ -74,7 +74,10 @@ pub(crate) fn obstacle(call: &Call, exchange: &Exchange, models: &Models) -> Opt
         None => None,
     };
     let name = chosen.as_ref().map_or(asked, |(name, _)| &**name);
-    models.find(name).is_none().then(|| super::normalize::unknown_model(exchange, name))
+    match models.find(name) {
+        Some(_) => super::plan::tool_models::obstacle(call, exchange, models, name),
+        None => Some(super::normalize::unknown_model(exchange, name)),
+    }
 }
 
 /// The plugins whose conditions hold for a request, with what their expressions have made.

@@ -2,6 +2,7 @@
 
 mod budgets;
 mod duties;
+pub(super) mod tool_models;
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -381,7 +382,16 @@ fn candidates(
             continue;
         }
         match Candidate::new(route, target, name, recognized, prompt) {
-            Ok(candidate) => candidates.push(candidate),
+            Ok(candidate) if prompt.tool_models.is_empty() || !tool_models::reach(&candidate, recognized) => {
+                candidates.push(candidate);
+            }
+            Ok(candidate) => {
+                let resolved = Resolved { models, entry: model, target, sent: (*candidate.model).into() };
+                match tool_models::check(exchange, route, prompt, &resolved) {
+                    Ok(()) => candidates.push(candidate),
+                    Err(rejection) => _ = obstacle.get_or_insert_with(|| Box::new(rejection)),
+                }
+            }
             Err(refused) => _ = refusal.get_or_insert(refused),
         }
     }

@@ -140,7 +140,7 @@ impl<'a> Reader<'a, '_> {
         match kind.text().filter(|kind| !kind.contains(char::is_uppercase)).as_deref() {
             None => Err(Invalid::Member("tools", "must each have a `type`, in lower case")),
             Some("function") => self.function(name, tool),
-            Some(kind) => self.hosted_tool(&interaction_tool_name(kind)),
+            Some(kind) => self.tool_models("", tool).and_then(|()| self.hosted_tool(&interaction_tool_name(kind))),
         }
     }
 }

@@ -20,7 +20,7 @@ impl<'a> Reader<'a, '_> {
             return tool.members().filter(|member| member.value.is_set()).try_for_each(
                 |Member { key, value, .. }| match resembles(&key, "functionDeclarations") {
                     true => repeated(value).try_for_each(|function| self.function(function.get("name"), function)),
-                    false => self.hosted_tool(&camel_case(&key)),
+                    false => self.tool_models("", value).and_then(|()| self.hosted_tool(&camel_case(&key))),
                 },
             );
         }
@@ -46,6 +46,9 @@ impl<'a> Reader<'a, '_> {
         } else if system.is_set() || !is_defined {
             self.classify_tool(&if is_defined { system.get("name") } else { kind }.text().unwrap_or_default());
             self.content.lacks_bound("a tool that the provider runs");
+        }
+        if system.is_set() || !is_defined {
+            self.tool_models(&kind_text, tool)?;
         }
         // Anthropic's types are a name and a date.
         let undated = kind_text.trim_end_matches(|sign: char| sign.is_ascii_digit() || sign == '_');

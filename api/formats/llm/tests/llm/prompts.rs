@@ -204,3 +204,38 @@ fn options_in_camel_case_count_as_those_in_snake_case() {
         assert_ne!(effect(json!({ camel: value, snake: null })), effect(json!({})), "{camel}");
     }
 }
+
+#[test]
+fn the_models_of_hosted_tools_are_found_and_a_functions_parameters_are_none() {
+    let schema = json!({ "properties": { "model": { "type": "string", "name": "no" } }, "model": "no" });
+    let function = json!({ "type": "function", "name": "f", "parameters": schema });
+    let ranker = json!({ "retrieval": { "ranking": { "llm_ranker": { "model_name": "models/a" } } } });
+    for (path, tool, expected) in [
+        (RESPONSES, json!({ "type": "image_generation" }), "gpt-image-2.6-sunburst"),
+        (RESPONSES, json!({ "type": "image_generation", "model": "a", "svg": { "Model": "b" } }), "a b"),
+        (RESPONSES, json!({ "type": "namespace", "name": "n", "tools": [{ "type": "new", "model": "a" }] }), "a"),
+        (CHAT, json!({ "type": "openrouter:new", "parameters": { "model": "a", "panel_models": ["a", "b"] } }), "a b"),
+        (MESSAGES, json!({ "type": "oracle_20270101", "name": "oracle", "model": { "id": "a" } }), "a"),
+        (GEMINI, ranker, "a"),
+        (CONVERSE, json!({ "systemTool": { "name": "new", "modelId": "a" } }), "a"),
+        (RESPONSES, function.clone(), ""),
+        (RESPONSES, json!({ "type": "namespace", "name": "n", "tools": [function] }), ""),
+        (RESPONSES, json!({ "type": "mcp", "headers": { "model": "no" } }), ""),
+        (MESSAGES, json!({ "name": "f", "input_schema": schema }), ""),
+        (GEMINI, json!({ "functionDeclarations": [function] }), ""),
+    ] {
+        let tools = json!({ "tools": [tool] });
+        let members = if path == CONVERSE { json!({ "toolConfig": tools }) } else { tools };
+        assert_eq!(read(path, members).unwrap().tool_models.join(" "), expected, "{tool}");
+    }
+
+    let interaction = br#"{"model":"m","input":"hi","tools":[{"type":"new","model":"a"}]}"#;
+    let prompt = octelium_llm::Prompt::read(&route("/v1beta/interactions"), interaction).unwrap();
+    assert_eq!(prompt.tool_models.join(" "), "a");
+
+    let many: Vec<_> = (0..33).map(|number| number.to_string()).collect();
+    let deep = (0..11).fold(json!("a"), |inner, _| json!([inner]));
+    for value in [json!(many), deep, json!("a\n")] {
+        assert!(read(RESPONSES, json!({ "tools": [{ "type": "new", "models": value }] })).is_err(), "{value}");
+    }
+}

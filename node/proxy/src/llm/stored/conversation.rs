@@ -8,7 +8,7 @@ use octelium_actors::{
     access,
     router::{
         Route,
-        models::{ModelRoute, Target},
+        models::{ModelRoute, Resolved, Target},
     },
     sessions::{SessionEntry, limits},
 };
@@ -30,6 +30,7 @@ use crate::{
     inbound::body,
     llm::{
         Call, ModelContext,
+        plan::tool_models,
         stages::{self, Admitted, Origin},
     },
     protocol,
@@ -170,12 +171,14 @@ pub(in crate::llm) fn check_rules(
     };
     let chosen = exchange.outcome.config.as_ref().and_then(|config| config.models.as_ref());
     let others = route.models().filter(|other| chosen.is_none_or(|chosen| !Arc::ptr_eq(other, chosen)));
-    let all = chosen.into_iter().chain(others).flat_map(|models| &models.routes);
-    let all = all.filter(|model| session.is_none_or(|session| is_in_scope(route, session, model)));
-    match all.filter(|model| model.targets.iter().any(|own| own.account == target.account)).any(could_allow) {
-        true => Ok(()),
-        false => Err(Rejection::new(Code::Denied, "policies don't allow these items as a model's input")),
-    }
+    let all =
+        chosen.into_iter().chain(others).flat_map(|models| models.routes.iter().map(move |model| (models, model)));
+    let all = all.filter(|(_, model)| session.is_none_or(|session| is_in_scope(route, session, model)));
+    let mut all = all.filter(|(_, model)| model.targets.iter().any(|own| own.account == target.account));
+    let Some((models, entry)) = all.find(|(_, model)| could_allow(model)) else {
+        return Err(Rejection::new(Code::Denied, "policies don't allow these items as a model's input"));
+    };
+    tool_models::check(exchange, route, prompt, &Resolved { models, entry, target, sent: "".into() })
 }
 
 /// Whether the caller's key and tasks leave it some name of this entry.

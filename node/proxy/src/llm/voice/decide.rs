@@ -27,6 +27,7 @@ use crate::{
 /// The names of tools stay in memory for as long as the conversation lasts.
 const TOOLS_MAX: usize = 1024;
 const TOOL_NAMES_BYTES_MAX: usize = 64 << 10;
+const TOOL_MODELS_MAX: usize = 32;
 
 /// What all decisions of a conversation have in common.
 pub(super) struct Decider {
@@ -225,7 +226,16 @@ pub(super) fn within(session: &Prompt, mut message: Prompt) -> Result<Prompt, Re
     }
 
     let Prompt { output_max, items, images, estimate, bound, .. } = message;
-    let prompt = Prompt { output_max, items, images, estimate, bound, ..session.clone() };
+    let mut prompt = Prompt { output_max, items, images, estimate, bound, ..session.clone() };
+    prompt.tool_models.append(&mut message.tool_models);
+    prompt.tool_models.sort_unstable();
+    prompt.tool_models.dedup();
+    if prompt.tool_models.len() > TOOL_MODELS_MAX {
+        return Err(Rejection::new(
+            Code::LimitExceeded,
+            format!("a conversation's tools may use {TOOL_MODELS_MAX} models"),
+        ));
+    }
     let Prompt { tools, tool_bytes_max, options, unknown_tools, .. } = message;
     Ok(if tools.is_empty() { prompt } else { Prompt { tools, tool_bytes_max, options, unknown_tools, ..prompt } })
 }
