@@ -4773,6 +4773,14 @@ pub mod service {
                 /// them. Since level 29.
                 #[prost(bool, tag = "10029")]
                 pub estimate_prices: bool,
+                /// Routes that the gateway doesn't know, and passes to this configuration's upstream, as for a provider. Since level 29.
+                #[prost(string, repeated, tag = "10032")]
+                pub pass_routes: ::prost::alloc::vec::Vec<
+                    ::prost::alloc::string::String,
+                >,
+                /// Betas that the catalog lacks, and that this configuration's upstream gets, as for a provider. Since level 29.
+                #[prost(string, repeated, tag = "10033")]
+                pub pass_betas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
             }
             /// Nested message and enum types in `LLM`.
             pub mod llm {
@@ -6910,6 +6918,18 @@ pub mod service {
                     /// Its models without a price are charged at an estimate. Default: Budgets in dollars refuse them. Since level 29.
                     #[prost(bool, tag = "14")]
                     pub estimate_prices: bool,
+                    /// Routes that the gateway doesn't know, and passes to it untranslated, such as `POST /v1/alpha/search`. A `*` stands for
+                    /// an ID. They are closed to callers whose controls couldn't see into them. At most 32. Since level 29.
+                    #[prost(string, repeated, tag = "17")]
+                    pub pass_routes: ::prost::alloc::vec::Vec<
+                        ::prost::alloc::string::String,
+                    >,
+                    /// For BEDROCK and VERTEX: values of `anthropic-beta` that it gets although the catalog lacks them. They are left out for
+                    /// callers whose controls couldn't see into them. At most 32. Since level 29.
+                    #[prost(string, repeated, tag = "18")]
+                    pub pass_betas: ::prost::alloc::vec::Vec<
+                        ::prost::alloc::string::String,
+                    >,
                 }
                 /// Nested message and enum types in `Provider`.
                 pub mod provider {
@@ -20828,6 +20848,8 @@ pub mod request_context {
                 Containers = 10012,
                 Caches = 10013,
                 Realtime = 10014,
+                /// One of a provider's `passRoutes`.
+                Other = 10032,
             }
             impl Route {
                 /// String value of the enum field names used in the ProtoBuf definition.
@@ -20859,6 +20881,7 @@ pub mod request_context {
                         Self::Containers => "CONTAINERS",
                         Self::Caches => "CACHES",
                         Self::Realtime => "REALTIME",
+                        Self::Other => "OTHER",
                     }
                 }
                 /// Creates an enum from field names used in the ProtoBuf definition.
@@ -20887,6 +20910,7 @@ pub mod request_context {
                         "CONTAINERS" => Some(Self::Containers),
                         "CACHES" => Some(Self::Caches),
                         "REALTIME" => Some(Self::Realtime),
+                        "OTHER" => Some(Self::Other),
                         _ => None,
                     }
                 }

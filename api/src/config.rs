@@ -56,16 +56,21 @@ pub fn merge(parent: &Config, child: &Config) -> Config {
     merged
 }
 
-/// Takes from a parent what can't be mixed with its child's: a path with `replace` or `isMount`, a redirect, and `fromCaller`.
+/// Takes from a parent what can't be mixed with its child's: a path with `replace` or `isMount`, a redirect, `fromCaller`, and what
+/// is passed to its own upstream.
 fn forget_replaced(parent: &mut Config, child: &Config) {
     let (inherited, own) = match (&mut parent.r#type, &child.r#type) {
         (Some(Type::Http(inherited)), Some(Type::Http(own))) => {
             let is_redirect = |response: &mut Response| matches!(response.r#type, Some(response::Type::Redirect(_)));
             inherited.response.take_if(|response| own.response.is_some() && is_redirect(response));
             // A caller's credential is for the upstream beside which that was written.
-            let has_own_account = own.auth.is_some() || child.upstream.as_ref().is_some_and(|own| own.r#type.is_some());
-            if let Some(block) = inherited.llm.as_mut().filter(|_| has_own_account) {
+            let has_own_upstream = child.upstream.as_ref().is_some_and(|own| own.r#type.is_some());
+            if let Some(block) = inherited.llm.as_mut().filter(|_| has_own_upstream || own.auth.is_some()) {
                 block.from_caller = false;
+            }
+            if let Some(block) = inherited.llm.as_mut().filter(|_| has_own_upstream) {
+                block.pass_routes.clear();
+                block.pass_betas.clear();
             }
             (&mut inherited.path, &own.path)
         }

@@ -1,5 +1,6 @@
 //! The `llm` blocks of a Service. Mode LLM is a [short form](crate::long_form) of mode HTTP with `http.llm`.
 
+pub mod passed;
 pub mod providers;
 pub mod variables;
 
@@ -51,6 +52,8 @@ pub fn may_be_generated(block: &Llm) -> bool {
         || block.limits.is_some()
         || block.prices.is_some()
         || !block.pass_through.is_empty()
+        || !block.pass_routes.is_empty()
+        || !block.pass_betas.is_empty()
         || block.owned_i_ds_only
         || block.record_content
         || block.keep_content.is_some()

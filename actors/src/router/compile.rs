@@ -471,7 +471,7 @@ pub fn generated(
     let mut own = config.clone();
     long_form::expand(written.mode(), &mut own);
     if llm::block(&own).is_some_and(|block| !llm::may_be_generated(block)) {
-        return Err("an expression can't set `models`, `protocol`, `limits`, `prices`, `passThrough`, `endUserHeader`, `dialect`, `ownedIDsOnly`, `recordContent`, `keepContent`, `exportContent`, a budget or a guard; name a `parent` that has them".into());
+        return Err("an expression can't set `models`, `protocol`, `limits`, `prices`, `passThrough`, `passRoutes`, `passBetas`, `endUserHeader`, `dialect`, `ownedIDsOnly`, `recordContent`, `keepContent`, `exportContent`, a budget or a guard; name a `parent` that has them".into());
     }
     if octelium_api::mcp::block(&own).is_some_and(|block| !octelium_api::mcp::may_be_generated(block)) {
         return Err(
@@ -608,6 +608,7 @@ pub(super) fn effective(
             .map(|list| Box::new(octelium_api::forward_headers::names(list).collect())),
         is_from_caller: http.and_then(|http| http.llm.as_ref()).is_some_and(|llm| llm.from_caller),
         estimates_prices: http.and_then(|http| http.llm.as_ref()).is_some_and(|llm| llm.estimate_prices),
+        passed: http.and_then(|http| models::Passed::compile(http.llm.as_ref()?)),
         not_after: config.not_after.clone().into(),
         mirrors: subrequests::mirrors(config),
         awaits_container: container::of_upstream(config).is_some(),

@@ -11,6 +11,7 @@ mod cooling;
 mod health;
 mod identity;
 mod lent;
+mod passed;
 mod prefixes;
 pub(super) mod prices;
 mod provider;
@@ -45,6 +46,7 @@ pub use self::{
     health::{Averages, Health, List, Outage},
     identity::Resolved,
     lent::{ClusterTargets, Funding},
+    passed::{AnyModel, Passed},
     prefixes::{CachedPrefix, Prefixes},
     prices::Unpriced,
     provider::Api,
@@ -63,6 +65,8 @@ pub struct LlmService {
     pub limits: Limits,
     /// The further routes that `passThrough` opens.
     pub passed: Box<[Endpoint]>,
+    /// The `passRoutes` of all its providers.
+    pub passed_routes: Box<[octelium_api::llm::passed::Route]>,
     /// The request header that names the end user.
     pub end_user_header: Option<http::HeaderName>,
     /// Whether callers may speak LiteLLM's dialect.

@@ -298,6 +298,8 @@ pub struct EffectiveConfig {
     pub is_from_caller: bool,
     /// Whether its models without a price are charged at an estimate.
     pub estimates_prices: bool,
+    /// The unknown routes and betas that it gets as such a provider.
+    pub passed: Option<Box<super::models::Passed>>,
     /// Its upstream gets nothing from a caller who has one of these marks.
     pub not_after: Box<[String]>,
     /// Those that get copies of its requests.

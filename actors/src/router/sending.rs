@@ -59,6 +59,8 @@ fn parts(config: &Config, outer: &Config, own: Option<&Header>) -> Config {
     let from_caller = llm.as_ref().is_some_and(|llm| llm.from_caller);
     let estimate_prices =
         [config, outer].into_iter().filter_map(|one| http_of(one)?.llm.as_ref()).any(|llm| llm.estimate_prices);
+    let pass_routes = llm.as_ref().map(|llm| llm.pass_routes.clone()).unwrap_or_default();
+    let pass_betas = llm.as_ref().map(|llm| llm.pass_betas.clone()).unwrap_or_default();
     let http = Http {
         timeouts,
         auth: auth.clone().filter(|_| !from_caller),
@@ -66,8 +68,17 @@ fn parts(config: &Config, outer: &Config, own: Option<&Header>) -> Config {
         retry: retry.clone(),
         header,
         is_upstream_http2: *is_upstream_http2,
-        llm: (llm.is_some() || forward_headers.is_some() || estimate_prices)
-            .then(|| Box::new(Llm { translation, forward_headers, from_caller, estimate_prices, ..Llm::default() })),
+        llm: (llm.is_some() || forward_headers.is_some() || estimate_prices).then(|| {
+            Box::new(Llm {
+                translation,
+                forward_headers,
+                from_caller,
+                estimate_prices,
+                pass_routes,
+                pass_betas,
+                ..Llm::default()
+            })
+        }),
         ..Http::default()
     };
     Config {

@@ -13,7 +13,12 @@ pub static PROVIDER: Noun = Noun {
     part: Some(Part { list, name: name_of, removed }),
     start,
     finish,
-    ..Noun::new("provider", "provider", Kind::Service, &[&FIELDS, &[crate::requirement::NOT_AFTER], &allow::OF_PART])
+    ..Noun::new(
+        "provider",
+        "provider",
+        Kind::Service,
+        &[&FIELDS, &[crate::requirement::NOT_AFTER], &PASSED, &allow::OF_PART],
+    )
 };
 
 const FIELDS: [Field; 8] = [
@@ -32,6 +37,27 @@ const FIELDS: [Field; 8] = [
         .at("targetsOnly").rare().excludes(&["model", "price", "allow-group", "allow-user", "allow-team", "allow-everyone"]),
     Field::flag("record-content", "Record prompts and answers", "Record the prompts and answers of all calls to its Service")
         .rare().reads(|draft, _| Some(json::texts(draft.at(&recording_path(draft))))).joint(),
+];
+
+const PASSED: [Field; 2] = [
+    Field::new(
+        "pass-route",
+        "Further routes",
+        "ROUTE",
+        "A route that the gateway doesn't know, and passes to it unread, such as `POST /v1/alpha/search`",
+    )
+    .at("passRoutes")
+    .list()
+    .rare(),
+    Field::new(
+        "pass-beta",
+        "Further betas",
+        "NAME",
+        "A value of `anthropic-beta` that Bedrock or Vertex AI gets, although the catalog lacks it",
+    )
+    .at("passBetas")
+    .list()
+    .rare(),
 ];
 
 fn types() -> Vec<String> {

@@ -93,6 +93,8 @@ pub(crate) fn expand(config: &mut Config) -> Vec<Config> {
                     forward_headers,
                     from_caller: provider.from_caller,
                     estimate_prices: provider.estimate_prices || block.estimate_prices,
+                    pass_routes: provider.pass_routes,
+                    pass_betas: provider.pass_betas,
                     ..Llm::default()
                 })),
                 ..Http::default()

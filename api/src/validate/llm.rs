@@ -1,6 +1,7 @@
 //! Models, their targets and budgets. Amounts of money, time zones and expressions are parsed where they are used.
 
 mod amend;
+mod passed;
 pub(super) mod providers;
 mod queue;
 
@@ -142,12 +143,15 @@ pub(super) fn check(spec: &Spec, report: &mut Report) {
             let of_targets = [
                 (".translation", is_unused && block.translation.is_some()),
                 (".fromCaller", is_unused && block.from_caller),
+                (".passRoutes", (is_unused || config.upstream.is_none()) && !block.pass_routes.is_empty()),
+                (".passBetas", (is_unused || config.upstream.is_none()) && !block.pass_betas.is_empty()),
                 (".auth", is_unused && is_short && http.auth.is_some()),
                 (".path", is_unused && is_short && http.path.is_some()),
             ];
             refuse(&of_targets, "has no effect beside `models`; write it into the configurations of the targets");
         }
         settings(&at, block, spec, report);
+        passed::check(&at, block, name, spec, report);
         check_plugins(&at, &block.plugins, spec.mode(), &mut budgets, report);
     }
 }

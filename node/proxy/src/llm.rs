@@ -8,6 +8,7 @@
 //! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches. [`content`] records prompts and
 //! answers.
 //! [`own_account`] keeps a caller's own credential for its provider.
+//! [`passed`] decides who gets the routes and betas that the gateway doesn't know.
 //! [`ollama`] converts from and to Ollama's API, around all of these.
 //! [`dialect`] serves LiteLLM's callers.
 //! [`voice`] relays conversations over WebSocket.
@@ -33,6 +34,7 @@ pub(crate) mod normalize;
 pub(crate) mod ollama;
 mod outgoing;
 mod own_account;
+pub(crate) mod passed;
 mod plan;
 mod queue;
 pub(crate) mod record;
@@ -218,6 +220,10 @@ impl<'a> ModelContext<'a> {
         Some(Self { proxy, route, routes, call, models: config.models.as_ref()?, recognized: call.route.as_ref()? })
     }
 
+    fn passing(self, exchange: &'a Exchange) -> passed::Passing<'a> {
+        passed::Passing { route: self.route, routes: self.routes, call: self.call, exchange }
+    }
+
     fn of_route(self) -> RouteContext<'a> {
         RouteContext { proxy: self.proxy, route: self.route, routes: self.routes }
     }
@@ -264,6 +270,11 @@ pub(crate) async fn send(
     }
     if matches!(recognized.endpoint, Endpoint::Realtime | Endpoint::ClientSecret) {
         return Box::pin(voice::admit::respond(cx, exchange, reads)).await;
+    }
+    if recognized.endpoint == Endpoint::Other
+        && let Some(refusal) = cx.passing(exchange).obstacle(cx.models)
+    {
+        return Err(refusal);
     }
     match dialect::fallbacks::Chain::of(cx, &exchange.request, config, reads) {
         Some(chain) => Box::pin(chain.run(exchange)).await,

@@ -179,7 +179,7 @@ pub(crate) async fn rehearse(
     if let Some(config) = &config {
         check_destination(rehearsal.means, route, routes, exchange, config)?;
     }
-    protocol::foresee(exchange, route, config.as_deref()).map(|()| None)
+    protocol::foresee(exchange, route, routes, config.as_deref()).map(|()| None)
 }
 
 /// Reads and decides a request again, now that it asks a fallback. No plugin runs again, so `has_passed_plugins` tells whether

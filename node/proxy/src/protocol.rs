@@ -339,9 +339,17 @@ pub(crate) async fn review(
 }
 
 /// What a rehearsal can tell of why [`send`] would refuse a request. `config` is `None` if that isn't known.
-pub(crate) fn foresee(exchange: &Exchange, route: &Route, config: Option<&EffectiveConfig>) -> Result<(), Rejection> {
+pub(crate) fn foresee(
+    exchange: &Exchange,
+    route: &Route,
+    routes: &Routes,
+    config: Option<&EffectiveConfig>,
+) -> Result<(), Rejection> {
     let obstacle = match &exchange.request.protocol {
-        Protocol::Llm(call) => config.and_then(|config| llm::amend::obstacle(call, exchange, config.models.as_ref()?)),
+        Protocol::Llm(call) => config.and_then(|config| config.models.as_ref()).and_then(|models| {
+            let passing = llm::passed::Passing { route, routes, call, exchange };
+            passing.obstacle(models).or_else(|| llm::amend::obstacle(call, exchange, models))
+        }),
         Protocol::Mcp(call) => mcp::rehearsal::obstacle(call),
         Protocol::Http => config.and_then(|config| check_plain(exchange, route, config).err()),
         Protocol::Grpc(_) | Protocol::A2a(_) => None,

@@ -20,6 +20,7 @@ mod fallback;
 mod further;
 mod guards;
 mod owned;
+mod passed;
 mod passing;
 mod prompts;
 mod providers;

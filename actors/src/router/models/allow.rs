@@ -12,7 +12,7 @@ use octelium_api::{
 use octelium_policy::{Asked, Budget, Condition, Context, EvalError, Policy, ServiceView, Value};
 
 use super::{
-    ModelRoute, Models, Resolved, Target,
+    AnyModel, ModelRoute, Models, Resolved, Target,
     compile::violations,
     identity::{Pattern, key},
 };
@@ -112,6 +112,14 @@ impl Allows {
             }
         }
         Ok(true)
+    }
+
+    /// Whether the one with this path guards any model at that provider.
+    pub(super) fn guards_any(&self, path: &str, any: &AnyModel<'_>) -> bool {
+        self.get(path).is_some_and(|allow| match &allow.holder {
+            Holder::Provider(_) => allow.is_of_provider(any.target),
+            Holder::Model(_, guarded) => guarded.iter().any(|target| any.shares_provider(target)),
+        })
     }
 
     pub(in crate::router) fn overlaps(&self, models: &Models) -> Vec<Overlap> {

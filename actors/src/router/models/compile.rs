@@ -76,6 +76,7 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
         let block = spec.config.as_ref().and_then(llm::block);
         let configs = spec.config.iter().chain(spec.dynamic_config.iter().flat_map(|dynamic| &dynamic.configs));
         let takes_own_accounts = configs.clone().filter_map(llm::block).any(|block| block.from_caller);
+        let passed_routes = configs.clone().filter_map(llm::block).flat_map(super::passed::routes).collect();
         let has_models = configs.filter_map(llm::block).any(|block| !block.models.is_empty());
         let mut limits = block.and_then(|block| block.limits).unwrap_or_default();
         for (limit, default) in
@@ -97,6 +98,7 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
         });
         LlmService {
             passed: passed.collect(),
+            passed_routes,
             end_user_header: block.and_then(|block| block.end_user_header.parse().ok()),
             protocol: block.and_then(|block| protocol(block.protocol())).or((!has_models).then_some(Protocol::OpenAi)),
             has_dialect: has_dialect(spec),

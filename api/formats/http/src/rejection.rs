@@ -93,6 +93,8 @@ codes! {
     MarkRefused = "MARK_REFUSED", FORBIDDEN,
     /// The provider is closed to callers with one of this caller's marks.
     ProviderClosed = "PROVIDER_CLOSED", FORBIDDEN,
+    /// The route is passed to its provider unread, so a control of this caller couldn't be applied.
+    RouteClosed = "ROUTE_CLOSED", FORBIDDEN,
     /// The marks of the caller cannot be read or stored now.
     MarksUnavailable = "MARKS_UNAVAILABLE", SERVICE_UNAVAILABLE,
     /// The CORS settings of the Service do not allow this origin.

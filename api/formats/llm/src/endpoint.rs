@@ -86,6 +86,8 @@ pub enum Endpoint {
     Realtime,
     /// Makes a browser's token for such a conversation.
     ClientSecret,
+    /// One that only a provider's `passRoutes` names, so [`Recognized::of`] never finds it.
+    Other,
 }
 
 impl Endpoint {
@@ -118,6 +120,7 @@ impl Endpoint {
             Self::NewCache | Self::CacheLifetime => ("CACHES", "GENERATE"),
             Self::Batches => ("BATCHES", "MANAGE_BATCHES"),
             Self::Realtime | Self::ClientSecret => ("REALTIME", "GENERATE"),
+            Self::Other => ("OTHER", "RAW_INFERENCE"),
         }
     }
 
@@ -169,6 +172,11 @@ impl Endpoint {
         self.is_metered()
             && !self.is_storage()
             && !matches!(self, Self::Embeddings | Self::EmbedContent | Self::CohereEmbed | Self::Rerank)
+    }
+
+    /// Whether the model is known to write text.
+    pub fn writes_text(self) -> bool {
+        self.has_output() && !self.is_passed() && self != Self::Other
     }
 }
 
@@ -283,7 +291,9 @@ impl Recognized {
         if self.endpoint.is_storage() || self.endpoint.is_file_or_batch() || self.endpoint.is_voice() {
             return false;
         }
-        matches!(self.protocol, Protocol::Gemini | Protocol::Bedrock) && !self.is_of_interactions()
+        matches!(self.protocol, Protocol::Gemini | Protocol::Bedrock)
+            && !self.is_of_interactions()
+            && (self.endpoint != Endpoint::Other || !self.segment.is_empty())
             || self.endpoint.is_list()
     }
 

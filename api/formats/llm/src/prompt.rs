@@ -4,6 +4,7 @@ mod cohere;
 mod content;
 mod interactions;
 mod media;
+mod other;
 mod passed;
 mod spelling;
 mod tool_models;
@@ -141,6 +142,10 @@ impl Prompt {
         keeps: impl FnMut(&json::Member<'a>) -> bool,
     ) -> Result<Self, Invalid> {
         let mut reader = Reader::new(route, None);
+        if body.is_empty() && route.endpoint == Endpoint::Other {
+            reader.other(Json::default())?;
+            return reader.finish(body);
+        }
         if !reader.is_form(body) {
             let json::Found { longest, long_strings, .. } = json::survey(body)?;
             let blanks = body.len() - body.trim_ascii_start().len();
@@ -328,6 +333,9 @@ impl<'a, 'r> Reader<'a, 'r> {
         }
         if self.route.endpoint == Endpoint::Interactions {
             return self.interaction(body);
+        }
+        if self.route.endpoint == Endpoint::Other {
+            return self.other(body);
         }
         if self.route.endpoint.is_of_cohere() {
             return self.cohere(body);
@@ -558,10 +566,12 @@ impl<'a, 'r> Reader<'a, 'r> {
         if route.endpoint == Endpoint::ClientSecret && prompt.model.is_empty() {
             return Err(Invalid::Member("session.model", "must name the conversation's model"));
         }
-        if !matches!(
-            route.endpoint,
-            Endpoint::Conversation | Endpoint::NewContainer | Endpoint::CacheLifetime | Endpoint::Realtime
-        ) {
+        let needs_model = match route.endpoint {
+            Endpoint::Conversation | Endpoint::NewContainer | Endpoint::CacheLifetime | Endpoint::Realtime => false,
+            Endpoint::Other => route.has_model(),
+            _ => true,
+        };
+        if needs_model {
             check_model(&prompt.model)?;
         }
         if content.has_too_many_texts() {

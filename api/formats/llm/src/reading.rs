@@ -5,6 +5,7 @@ mod chat;
 mod cohere;
 mod containers;
 mod interactions;
+mod other;
 mod tail;
 mod tools;
 mod unclassified;
@@ -118,6 +119,8 @@ pub struct Reading {
     queries: Queries,
     /// Whether an interaction's last event has a token to go on with, and the usage so far.
     is_at_checkpoint: bool,
+    /// Whether the usage of an unknown route is only that of its stream's first event.
+    is_usage_early: bool,
     finish_reason: String,
     calls_tool: bool,
     /// Anthropic's input without its cached parts, which later events may leave out.
@@ -162,6 +165,7 @@ impl Reading {
             Endpoint::Converse => self.converse(kind, data),
             Endpoint::InvokeModel => self.invoke(kind, data),
             Endpoint::Audio | Endpoint::Images | Endpoint::Rerank => self.passed(endpoint, data),
+            Endpoint::Other => self.other(data),
             Endpoint::NewCache => self.cache_usage(data.get("usageMetadata")),
             // Their price is a fee.
             Endpoint::NewContainer | Endpoint::CacheLifetime => {

@@ -54,6 +54,14 @@ impl Rewrite<'_> {
             _ if route.endpoint == Endpoint::Interactions => {
                 changes.push((if prompt.is_agent { "agent" } else { "model" }, Set(json::string(self.model))));
             }
+            _ if route.endpoint == Endpoint::Other => {
+                let written = body.get("model").text()?;
+                let has_prefix = route.protocol == Protocol::Gemini && written.starts_with("models/");
+                changes.push((
+                    "model",
+                    Set(json::string(&[if has_prefix { "models/" } else { "" }, self.model].concat())),
+                ));
+            }
             // These bodies name the model again, and might name another one than the path.
             Protocol::Gemini => {
                 let model = ("model", Replace(json::string(&format!("models/{}", self.model))));

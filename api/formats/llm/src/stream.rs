@@ -133,7 +133,13 @@ impl Stream {
         let rest = std::mem::take(&mut self.held);
         let (_, data) = self.framing.data(&rest);
         let is_whole = matches!(data.trim_ascii(), b"" | b"[DONE]") || crate::json::check(&data).is_ok();
-        let is_sent = is_whole && self.framing != Framing::EventStream && self.read(&rest) && self.reading.is_complete;
+        let is_read = is_whole && self.framing != Framing::EventStream && self.read(&rest);
+        if self.endpoint == Endpoint::Other && (is_read || rest.is_empty()) && !self.is_passing {
+            self.reading.end_other();
+            // The event that was too large may have had the last usage.
+            self.reading.is_usage_final &= !self.has_unread;
+        }
+        let is_sent = is_read && self.reading.is_complete;
         if rest.trim_ascii().is_empty() && !self.has_unread {
             self.reading.end_at_checkpoint();
         }

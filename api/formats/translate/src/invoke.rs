@@ -2,6 +2,8 @@
 //!
 //! The sources are Anthropic's Bedrock client and LiteLLM.
 
+mod betas;
+
 use base64::{Engine, prelude::BASE64_STANDARD};
 use octelium_llm::{
     catalog::Feature,
@@ -10,6 +12,7 @@ use octelium_llm::{
     model::Parameters,
 };
 
+use self::betas::Betas;
 use crate::{
     Target,
     losses::Losses,
@@ -62,7 +65,7 @@ pub fn write(body: Json<'_>, target: &Target<'_>, losses: &mut Losses) -> Vec<u8
     let (out, model) = (Vec::with_capacity(body.raw().len() + 256), target.provider.facts.parameters);
     let [version, betas, mark, temperature] =
         body.pick(["anthropic_version", "anthropic_beta", "cache_control", "temperature"]);
-    let mut copier = Copier { out, model, losses };
+    let mut copier = Copier { out, model, betas: Betas::new(body, betas, target), losses };
     put!(&mut copier.out, r#"{"anthropic_version":$,"#, &*target.cloud_version(version));
     for one in body.members().filter(|one| one.value.is_set()) {
         match &*String::from_utf8_lossy(&one.key) {
@@ -72,20 +75,9 @@ pub fn write(body: Json<'_>, target: &Target<'_>, losses: &mut Losses) -> Vec<u8
             name => copier.setting(name, one.value),
         }
     }
-    let mut out = copier.out;
-    let taken = &target.rules.betas.bedrock;
-    let named = target.anthropic_betas.split(',').map(|beta| beta.trim().as_bytes()).chain(betas.items().map(text));
-    let named: Vec<_> = named.filter(|name| !name.is_empty()).collect();
-    let is_unknown = |name: &&&[u8]| !taken.iter().any(|beta| beta.is_called(name));
-    named.iter().filter(is_unknown).for_each(|name| losses.hint(&String::from_utf8_lossy(name)));
-    list_member(&mut out, "anthropic_beta", |out| {
-        for beta in taken {
-            // Older models refuse newer betas, which Claude Code always names.
-            if named.iter().any(|name| beta.is_called(name)) && beta.is_used_by(body) {
-                put!(out, r#""$","#, beta.name());
-            }
-        }
-    });
+    let Copier { mut out, betas, losses, .. } = copier;
+    betas.dropped.iter().for_each(|name| losses.hint(&String::from_utf8_lossy(name)));
+    list_member(&mut out, "anthropic_beta", |out| betas.sent().for_each(|name| put!(out, r#""$","#, name)));
     end(&mut out, "}");
     out
 }
@@ -117,6 +109,7 @@ pub fn write_event(events: &mut Events, chunk: Json<'_>) -> Result<(), Fault> {
 struct Copier<'l> {
     out: Vec<u8>,
     model: Parameters,
+    betas: Betas<'l>,
     losses: &'l mut Losses,
 }
 
@@ -142,6 +135,7 @@ impl Copier<'_> {
                 }
             }
             _ if protection::is_named(name) => self.losses.setting(name, value),
+            _ if self.betas.adds_setting(name) => member(&mut self.out, name, value),
             // It is dropped or refused as in any translation.
             _ => Request::default().setting(name, value, self.losses),
         }
@@ -161,6 +155,7 @@ impl Copier<'_> {
                         let list = [br#"[{"type":"text","text":"#, one.value.raw(), b"}]"].concat();
                         self.blocks("content", Json::new(&list), mark);
                     }
+                    key if !self.betas.allow_in_message(key) => self.losses.hint(&String::from_utf8_lossy(key)),
                     key => put!(&mut self.out, r#""$":$,"#, Plain(key), one.value),
                 }
             }

@@ -63,6 +63,8 @@ pub struct Target<'a> {
     pub anthropic_betas: &'a str,
     /// The catalog's rules, which say which betas a cloud takes.
     pub rules: &'a Rules,
+    /// The further betas that this cloud is passed. Their names need no escapes.
+    pub passed_betas: &'a [String],
     /// Whether a caller of Gemini wants a stream as a JSON array instead of server-sent events.
     pub wants_array: bool,
     /// The most tokens of output, whatever the caller asks for.

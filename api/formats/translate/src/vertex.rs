@@ -12,10 +12,12 @@ pub fn betas(target: &Target<'_>, losses: &mut Losses) -> Option<String> {
     let header = target.anthropic_betas;
     let mut kept = Vec::new();
     for name in header.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        match target.rules.betas.vertex.iter().find(|beta| beta.is_called(name.as_bytes())) {
+        let known = target.rules.betas.vertex.iter().find(|beta| beta.is_called(name.as_bytes()));
+        match known.map(|beta| beta.name()).or_else(|| target.passed_betas.iter().any(|it| it == name).then_some(name))
+        {
             None => losses.hint(name),
-            Some(beta) if kept.contains(&beta.name()) => {}
-            Some(beta) => kept.push(beta.name()),
+            Some(beta) if kept.contains(&beta) => {}
+            Some(beta) => kept.push(beta),
         }
     }
     Some(kept.join(",")).filter(|kept| kept != header)

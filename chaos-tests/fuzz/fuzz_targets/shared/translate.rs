@@ -45,6 +45,7 @@ pub fn target(protocol: Protocol) -> Target<'static> {
         base: "",
         anthropic_version: None,
         anthropic_betas: "",
+        passed_betas: &[],
         rules: Rules::built_in(),
         wants_array: false,
         output_max: None,

@@ -43,6 +43,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "type=ollama url=http://b secret=key model=llama-* price=1/2 targets-only=true record-content=true not-after=a,b \
       estimate-prices=true",
     ),
+    ("provider", "type=vllm", "pass-route=a,b pass-beta=a-1,b-2"),
     ("model", "target=vllm/a", "target=vllm/a,vllm/b fallback=vllm/c,vllm/d price=0.25/2"),
     (
         "requirement",

@@ -34,6 +34,7 @@ mod namesakes;
 mod notifiers;
 mod operations;
 mod ownership;
+mod passed;
 mod people;
 mod prices;
 mod proposal;

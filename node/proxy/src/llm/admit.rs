@@ -19,6 +19,7 @@ use super::{
     dialect::{Dialect, arrival},
     files,
     normalize::{self, Lister},
+    passed,
     stored::resumed,
     voice,
 };
@@ -48,7 +49,10 @@ pub(crate) fn recognize(request: &mut Request, service: &LlmService) {
         () if has("x-goog-api-key") || has("x-goog-api-client") => Protocol::Gemini,
         () => Protocol::OpenAi,
     });
-    let find = |request: &Request| served(service, request.method.as_str(), request.escaped_path(), hint);
+    let find = |request: &Request| {
+        served(service, request.method.as_str(), request.escaped_path(), hint)
+            .or_else(|| passed::recognize(request, service, hint))
+    };
     let mut route = find(request);
     let mut dialect = service.has_dialect.then(Box::<Dialect>::default);
     // Beside an API, such a path is the API's.
@@ -202,8 +206,9 @@ pub(crate) async fn read(
         }
         let only = service.protocol.map(|only| format!(", which serves the protocol {}", only.name()));
         let (method, path) = (&exchange.request.method, exchange.request.escaped_path());
-        let why = why_closed(service, path).or_else(|| call.dialect.as_ref()?.why_closed()).or(only);
-        let cause = format!("{method} {path} is no route of this Service{}", why.unwrap_or_default());
+        let why = why_closed(service, path).or_else(|| call.dialect.as_ref()?.why_closed());
+        let why = why.unwrap_or_else(|| only.unwrap_or_default() + &passed::advice(&exchange.request));
+        let cause = format!("{method} {path} is no route of this Service{why}");
         return Err(Rejection::new(Code::NotFound, cause));
     };
     let end_user = end_user_in_header(&exchange.request, service)?;
@@ -229,8 +234,10 @@ pub(crate) async fn read(
     };
     let is_form = route.endpoint.is_passed() && has_type(&exchange.request, b"multipart/form-data");
     // boto3 sends no type unless it is given one. A web page could do so without a preflight, but it sends an `Origin`.
-    let is_untyped = route.endpoint == Endpoint::InvokeModel
-        && !["content-type", "origin"].iter().any(|name| exchange.request.headers.contains_key(name));
+    let lacks = |name| !exchange.request.headers.contains_key(name);
+    let is_untyped = matches!(route.endpoint, Endpoint::InvokeModel | Endpoint::Other)
+        && lacks("content-type")
+        && (lacks("origin") || exchange.request.method != Method::POST);
     if !is_form && !is_untyped && !has_type(&exchange.request, b"application/json") {
         return Err(Rejection::new(Code::MediaTypeUnsupported, "the Content-Type isn't application/json"));
     }
@@ -267,6 +274,9 @@ pub(crate) async fn read(
     }
     if let Some(proxy) = proxy.filter(|_| route.endpoint.is_storage()) {
         Box::pin(files::storage::complete(proxy, exchange, route, &bytes, &mut prompt)).await?;
+    }
+    if route.endpoint == Endpoint::Other && prompt.model.is_empty() {
+        prompt.model = passed::default_model(exchange, route.protocol);
     }
     prompt.end_user = end_user.or(arrival::end_user(&call, prompt.end_user.take()));
     let prompt = Rc::new(prompt);
@@ -311,7 +321,8 @@ fn why_closed(service: &LlmService, path: &str) -> Option<String> {
     if let Some(endpoint) = closed {
         return Some(format!("; the administrator can open it with `passThrough: [{}]`", endpoint.names().0));
     }
-    path.starts_with("/v1/realtime/").then(|| "; for voice, open a WebSocket at /v1/realtime".to_owned())
+    path.starts_with("/v1/realtime/")
+        .then(|| "; the gateway doesn't serve it; for voice, open a WebSocket at /v1/realtime".to_owned())
 }
 
 /// Whether a provider may serve voice there, also by WebRTC or SIP.
@@ -388,7 +399,10 @@ pub(super) async fn after_plugins(
         }
         (_, Some(service)) => {
             let bytes = Box::pin(body::decoded(exchange, service.limits.max_request_bytes as usize)).await?;
-            let prompt = Box::pin(prompt(recognized, &exchange.request, &bytes)).await?;
+            let mut prompt = Box::pin(prompt(recognized, &exchange.request, &bytes)).await?;
+            if recognized.endpoint == Endpoint::Other && prompt.model.is_empty() {
+                prompt.model = passed::default_model(exchange, recognized.protocol);
+            }
             (bytes, Rc::new(prompt))
         }
         (_, None) => return Err(Rejection::new(Code::UpstreamMissing, "the Service has no models")),

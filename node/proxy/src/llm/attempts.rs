@@ -39,7 +39,7 @@ use octelium_actors::{
 use octelium_api::forward_headers::NEVER_TO_PROVIDERS;
 use octelium_http::{Body, Headers, Response};
 use octelium_http1::Switched;
-use octelium_llm::Recognized;
+use octelium_llm::{Endpoint, Recognized};
 use octelium_policy::Reads;
 use octelium_translate::{Back, ollama::upstream::Reader, token_count};
 use tokio::time::Instant;
@@ -160,7 +160,8 @@ impl Attempts {
             exchange.outcome.is_at_most_once = true;
             remove(&mut exchange.request.headers, &["idempotency-key"]);
         }
-        if plan.prompt.storage.is_some() {
+        // An unknown route may create an object too.
+        if plan.prompt.storage.is_some() || call.route.as_ref().is_some_and(|it| it.endpoint == Endpoint::Other) {
             // A second object would have no owner, and the provider must answer with nobody else's.
             exchange.outcome.is_at_most_once = true;
             exchange.outcome.is_mirrored = true;

@@ -110,7 +110,8 @@ async fn place(cx: ModelContext<'_>, exchange: &Exchange, plan: &Plan, body: &By
     let (request, endpoint, (cache, scope)) = (&exchange.request, recognized.endpoint, plan.cache.as_ref()?);
     // A node that is cut off may have missed a purge. With a Session, authentication has checked that.
     let is_cut_off = exchange.session().is_none() && proxy.view_age.is_too_old();
-    if !endpoint.is_metered() || endpoint.is_passed() || endpoint.is_storage() || plan.prompt.continues || is_cut_off {
+    let may_have_effect = endpoint.is_storage() || endpoint == Endpoint::Other;
+    if !endpoint.is_metered() || endpoint.is_passed() || may_have_effect || plan.prompt.continues || is_cut_off {
         return None;
     }
     // An interaction must exist at its provider, and nothing converts Cohere's streams.

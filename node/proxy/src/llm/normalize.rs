@@ -133,6 +133,7 @@ impl<'a> Changes<'a> {
 
         let changes = Self { recognized, prompt, model: None, needs_lists: false };
         match look_up(route, exchange, &prompt.model) {
+            BareName::Known(_) if recognized.endpoint == Endpoint::Other && prompt.model.is_empty() => None,
             BareName::Known(name) => Some(Self { model: Some(name), ..changes }),
             BareName::Unknown(_) => Some(Self { needs_lists: true, ..changes }),
             BareName::Kept | BareName::Ambiguous(_) => changes.decodes_tokens(route).then_some(changes),

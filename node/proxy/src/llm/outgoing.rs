@@ -242,6 +242,7 @@ impl Incoming {
         // Google's other parameters can change the response's format, or leave its usage out.
         let query = match recognized.protocol {
             Protocol::Gemini if recognized.is_of_interactions() => None,
+            Protocol::Gemini if recognized.endpoint == Endpoint::Other => asked.query(),
             Protocol::Gemini => admit::wants_sse(recognized, request).then_some("alt=sse"),
             _ if target.contains('?') => None,
             _ => asked.query(),
@@ -250,8 +251,7 @@ impl Incoming {
         let mut edits = RequestEdits::default();
         edits.set_target(target).map_err(|_| lost())?;
 
-        let is_fitted =
-            recognized.endpoint.has_output() && !recognized.endpoint.is_passed() && is_fitted(plan, candidate);
+        let is_fitted = recognized.endpoint.writes_text() && is_fitted(plan, candidate);
         let lowered = lower_maximum(request, candidate).filter(|_| is_fitted);
         dropped.extend(lowered.map(|_| "max_tokens".to_owned()));
         let rewrite = Rewrite {
@@ -373,6 +373,7 @@ impl Incoming {
         let has_ceiling = plan.limits.iter().any(|(limit, _)| limit.needs_bound());
         let of_model = required_maximum(candidate).filter(|_| !has_ceiling);
         let reasoning = amend::reasoning(request).cloned();
+        let keeps_betas = candidate.keeps_betas;
         let wants_array = !admit::wants_sse(recognized, request);
         let caller_path = if route.endpoint.is_passed() { request.escaped_path().to_owned() } else { String::new() };
         // Messages keep their body on Vertex AI.
@@ -397,6 +398,7 @@ impl Incoming {
                 anthropic_version: anthropic_version(&target).or(version.as_deref()),
                 anthropic_betas: betas.as_deref().unwrap_or_default(),
                 rules: tables.unwrap_or_default().cluster.rules(),
+                passed_betas: target.config.passed.as_ref().filter(|_| keeps_betas).map_or(&[], |passed| &passed.betas),
                 wants_array,
                 output_max: lowered.or(output_max),
                 default_output_max: output_max.or(of_model),

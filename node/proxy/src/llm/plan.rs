@@ -93,6 +93,8 @@ pub(crate) struct Candidate {
     /// Whether the target or the Service has a maximum of its own.
     pub is_output_limited: bool,
     pub way: Way,
+    /// Whether it gets the betas that its provider is passed.
+    pub keeps_betas: bool,
     /// Whether it has failed recently, and so comes after the others.
     pub is_cooling: bool,
     pub coverage: Coverage,
@@ -118,7 +120,10 @@ impl Candidate {
         let mut lacks_cluster_price = target.funding == Funding::Lent
             && price.is_some()
             && route.llm.as_ref().is_some_and(|service| target.cluster_price(&model, &service.prices).is_none());
-        let price = variant.or(price).filter(|price| price.covers(media)).or_else(|| {
+        // Nothing counts the images or queries of an unknown route.
+        let is_countable =
+            |price: &Price| recognized.endpoint != Endpoint::Other || price.request > 0 || !price.is_by_unit();
+        let price = variant.or(price).filter(|price| price.covers(media) && is_countable(price)).or_else(|| {
             let prices = &route.llm.as_ref()?.prices;
             let estimate = target.estimate(&model, Purpose::of(recognized.endpoint, media), prices)?;
             lacks_cluster_price = target.funding == Funding::Lent && !target.lender_estimates(&model, prices);
@@ -188,6 +193,7 @@ impl Candidate {
             output_max,
             is_output_limited,
             way,
+            keeps_betas: false,
             is_cooling: false,
             coverage: Coverage::new(target.funding),
         })
@@ -341,7 +347,7 @@ fn text(expression: &Expression, view: &mut RequestView<'_>) -> Result<Arc<str>,
 }
 
 fn candidates(
-    ModelContext { route, models, recognized, .. }: ModelContext<'_>,
+    cx @ ModelContext { route, models, recognized, .. }: ModelContext<'_>,
     exchange: &Exchange,
     (model, asked, is_final): (&ModelRoute, &Arc<str>, bool),
     prompt: &Prompt,
@@ -381,14 +387,21 @@ fn candidates(
             obstacle.get_or_insert_with(|| Box::new(rejection));
             continue;
         }
+        if recognized.endpoint == Endpoint::Other
+            && let Err(rejection) = cx.passing(exchange).check_route(&resolved)
+        {
+            obstacle.get_or_insert_with(|| Box::new(rejection));
+            continue;
+        }
+        let keeps_betas = target.config.passed.is_some() && cx.passing(exchange).keeps_betas(models, target);
         match Candidate::new(route, target, name, recognized, prompt) {
             Ok(candidate) if prompt.tool_models.is_empty() || !tool_models::reach(&candidate, recognized) => {
-                candidates.push(candidate);
+                candidates.push(Candidate { keeps_betas, ..candidate });
             }
             Ok(candidate) => {
                 let resolved = Resolved { models, entry: model, target, sent: (*candidate.model).into() };
                 match tool_models::check(exchange, route, prompt, &resolved) {
-                    Ok(()) => candidates.push(candidate),
+                    Ok(()) => candidates.push(Candidate { keeps_betas, ..candidate }),
                     Err(rejection) => _ = obstacle.get_or_insert_with(|| Box::new(rejection)),
                 }
             }

@@ -174,7 +174,7 @@ fn request(out: &mut impl Members, prompt: &Prompt, amended: Option<&Amended>, m
 
 /// What the operator's amount has become for the last target.
 fn reasoning(out: &mut impl Members, amount: Option<&Reasoning>, call: &Call, meter: &Meter) {
-    let generates = call.route.as_ref().is_some_and(|route| route.endpoint.has_output() && !route.endpoint.is_passed());
+    let generates = call.route.as_ref().is_some_and(|route| route.endpoint.writes_text());
     let Some((amount, last)) = amount.zip(meter.attempts.last()).filter(|_| generates) else { return };
     if let Ok(setting) = resolve(amount, last.candidate.provider, &last.candidate.model) {
         out.object("reasoning", |out| match setting {

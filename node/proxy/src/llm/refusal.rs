@@ -38,6 +38,7 @@ fn describe(code: Code) -> (&'static str, bool) {
         Code::ConnectionRequired => ("octelium_connection_required", true),
         code if crate::decision::approval::is_told(code) => ("octelium_approval", true),
         Code::MarkRefused | Code::MarksUnavailable | Code::ProviderClosed => ("octelium_marks", true),
+        Code::RouteClosed => ("octelium_route_closed", true),
         Code::GuardDenied | Code::GuardBlocked => ("octelium_guardrail", true),
         Code::PromptDenied => ("octelium_prompt_denied", true),
         Code::GuardFailed => ("octelium_guardrail", false),

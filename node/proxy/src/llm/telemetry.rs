@@ -92,6 +92,7 @@ fn operation(endpoint: Endpoint) -> &'static str {
         Endpoint::Images => "images",
         Endpoint::Rerank => "rerank",
         Endpoint::Realtime => "realtime",
+        Endpoint::Other => "other",
         _ if endpoint.is_storage() => "storage",
         _ => "chat",
     }

@@ -205,7 +205,8 @@ impl CompiledBudget {
         self.filter.as_ref().map_or(&[], |filter| &filter.services)
     }
 
-    pub(super) fn models(&self) -> &[String] {
+    /// The models that it lists. Without any, it counts all.
+    pub fn models(&self) -> &[String] {
         self.filter.as_ref().map_or(&[], |filter| &filter.models)
     }
 

@@ -42,7 +42,9 @@ pub(crate) fn cut(name: &str) -> String {
 impl Unknown {
     /// Adds it to those of a call, unless they have it or are too many.
     pub fn add_to(self, all: &mut Vec<Self>) {
-        if all.len() < UNKNOWNS_MAX && !all.contains(&self) {
+        // A wildcard stands for the model of a request that names none, so there is no model to price.
+        let is_wildcard = matches!(&self, Self::Model(name) if name.ends_with('*'));
+        if !is_wildcard && all.len() < UNKNOWNS_MAX && !all.contains(&self) {
             all.push(self);
         }
     }

@@ -47,6 +47,29 @@ fn bedrock_gets_messages_without_what_it_would_refuse() {
 }
 
 #[test]
+fn a_member_and_its_beta_travel_together() {
+    const PER_TURN: &str = "per-turn-control-2026-07-01";
+    let note = json!({ "role": "system", "content": "a", "output_config": { "effort": "low" }, "clear_at": "never" });
+    let asked = json!({ "messages": [{ "role": "user", "content": "hi" }, note], "later": 1, "service_tier": "auto" });
+    let anthropic_betas = "per-turn-control-2026-07-01,later-2027-01-01";
+    let later = ["later-2027-01-01".to_owned(), "unnamed-2027-01-01".to_owned()];
+
+    let bedrock = Target { anthropic_betas, ..named(Bedrock, SONNET) };
+    let (body, _) = sent(MESSAGES, asked.clone(), &bedrock);
+    assert_eq!(body["anthropic_beta"], json!([PER_TURN]));
+    assert_eq!(body["messages"][1], json!({ "role": "system", "content": "a", "output_config": { "effort": "low" } }));
+    assert!(body["later"].is_null());
+
+    let (body, _) = sent(MESSAGES, asked, &Target { passed_betas: &later, ..bedrock });
+    assert_eq!(body["anthropic_beta"], json!([PER_TURN, "later-2027-01-01"]));
+    assert_eq!([&body["messages"][1], &body["later"], &body["service_tier"]], [&note, &json!(1), &json!(null)]);
+
+    let vertex = Target { anthropic_betas, ..on_vertex(Anthropic, "claude-sonnet-5") };
+    assert_eq!(greet(MESSAGES, &vertex).unwrap().betas.as_deref(), Some(PER_TURN));
+    assert_eq!(greet(MESSAGES, &Target { passed_betas: &later, ..vertex }).unwrap().betas, None);
+}
+
+#[test]
 fn a_loaded_table_adds_betas_but_none_that_changes_access_or_cost() {
     let added = json!([
         { "name": "later-2027-03-01", "aliases": ["early-2027-02-01"], "newer": true },

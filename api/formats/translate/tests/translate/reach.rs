@@ -21,7 +21,9 @@ fn rows() -> impl Iterator<Item = Vec<&'static str>> {
 fn each_endpoint_has_a_row() {
     let (_, variants) = ENDPOINTS.split_once("pub enum Endpoint {\n").unwrap();
     let lines = variants.lines().take_while(|line| *line != "}").map(str::trim);
-    for name in lines.filter(|line| line.starts_with(char::is_uppercase)).map(|line| line.trim_end_matches(',')) {
+    let names = lines.filter(|line| line.starts_with(char::is_uppercase)).map(|line| line.trim_end_matches(','));
+    // `Other` has no path of its own. Only `passRoutes` opens it, and it is never translated.
+    for name in names.filter(|name| *name != "Other") {
         assert!(rows().any(|row| row[0] == name), "`{name}` is new: {ADVICE}");
     }
 }

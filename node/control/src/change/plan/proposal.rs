@@ -154,6 +154,7 @@ impl Plan {
         self.warn_of_marks(&mut of_names);
         self.warn_of_rate_limits(&mut of_names);
         self.warn_of_closed_providers(&mut of_names);
+        self.warn_of_passed(&mut of_names);
         self.warn_of_model_names(&mut of_names);
         self.warn_of_coverage(&mut of_names);
         let switch = self.switch();

@@ -351,7 +351,7 @@ fn ending(all: &Explanation, code: Code, record: Option<&Recorded>) -> Words {
         | Code::SessionExpired
         | Code::IssuerUnavailable => (Cause::Login, sentence, see()),
         Code::Denied if all.reason.is_empty() => (Cause::Login, "The log-in was refused.".to_owned(), see()),
-        Code::Denied | Code::AccessWithdrawn | Code::MarkRefused | Code::ProviderClosed => (Cause::Policy, sentence, see()),
+        Code::Denied | Code::AccessWithdrawn | Code::MarkRefused | Code::ProviderClosed | Code::RouteClosed => (Cause::Policy, sentence, see()),
         Code::TeamLocked => {
             let team = octelium_api::name::split_service(service).1;
             (

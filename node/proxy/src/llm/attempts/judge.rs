@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use octelium_actors::router::{Route, models::Target};
 use octelium_api::core::service::spec::config::llm::model_route::Choose;
-use octelium_llm::{Cause, Recognized};
+use octelium_llm::{Cause, Endpoint, Recognized};
 use tokio::time::Instant;
 
 use super::{Attempts, OpenAttempt};
@@ -37,6 +37,8 @@ impl Attempts {
         // A caller's impatience says nothing of the target.
         let outage =
             outage.filter(|_| self.call.attempt_timeout(&self.plan).is_none_or(|limit| began.elapsed() < limit));
+        // Nor does a route that its account may lack.
+        let outage = outage.filter(|_| recognized.endpoint != Endpoint::Other);
         let is_of_request = matches!(failed.cause, Cause::Request | Cause::ContextTooLong | Cause::ContentFilter);
         let is_balanced = !matches!(self.plan.model.choose, Choose::Unset | Choose::Order);
         if is_of_request && is_balanced && self.call.dialect.is_some() {

@@ -186,7 +186,10 @@ fn read_into(reading: &mut Reading, endpoint: Endpoint, headers: &Headers, body:
 fn read_whole(call: &Call, endpoint: Endpoint, headers: &Headers, body: &[u8]) -> Result<(), Failed> {
     read_into(&mut call.meter.0.borrow_mut().whole, endpoint, headers, body);
     let failure = call.meter.borrow().whole.failure.clone();
-    if endpoint != Endpoint::InvokeModel && !endpoint.is_passed() && !Json::new(body).is_object() {
+    if !matches!(endpoint, Endpoint::InvokeModel | Endpoint::Other)
+        && !endpoint.is_passed()
+        && !Json::new(body).is_object()
+    {
         let cause = "the response is no JSON object; check the provider's URL";
         return Err(Rejection::new(Code::UpstreamMalformed, cause).into());
     }

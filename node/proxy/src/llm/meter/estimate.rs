@@ -148,8 +148,9 @@ impl Estimator<'_> {
         if let Some(usage) = self.quote().media_usage(self.reading) {
             return self.reading.usage.filter(|reported| reported.output > usage.output).unwrap_or(usage);
         }
-        // An event that is too large to read is rarely text.
-        let each = self.maximum().unwrap_or(if self.has_unread() { OUTPUT_DEFAULT } else { TOKENS_MAX });
+        // An event that is too large to read is rarely text, and neither is a large response of an unknown route.
+        let may_be_media = self.has_unread() || self.account.endpoint == Endpoint::Other;
+        let each = self.maximum().unwrap_or(if may_be_media { OUTPUT_DEFAULT } else { TOKENS_MAX });
         let known = self.known();
         Usage { output: output.min(each.saturating_mul(self.choices())).min(TOKENS_MAX).max(known.output), ..known }
     }

@@ -68,7 +68,9 @@ impl Sealing {
         // Only tools that the provider runs, compaction and sound leave something behind, and none of these has a bound.
         let may_store = prompt.is_stored || prompt.unbounded.is_some();
         let has_some = matches!(route.endpoint, Endpoint::Messages | Endpoint::ChatCompletions);
-        route.is_of_responses() || !is_translated && (has_some && may_store || prompt.has_references)
+        // An unknown route may list the objects of others, and sealing would make them the caller's.
+        let has_references = prompt.has_references && route.endpoint != Endpoint::Other;
+        route.is_of_responses() || !is_translated && (has_some && may_store || has_references)
     }
 
     pub fn new(owner: Owner, home: Home, is_stored: bool, of_request: Option<&References>) -> Self {

@@ -187,6 +187,7 @@ impl<'a> Callers<'a> {
         let items = || json!({ "items": prompt.messages(Format::Responses) }).to_string();
         let call = match entrance {
             "call" | "task" => prompt.ask(Format::Chat).anonymous(),
+            "passed" => post_json("ai", "/v1/alpha/search", prompt.ask(Format::Chat).body().to_string()),
             "ollama" => post_json("ai", "/api/chat", prompt.for_ollama().to_string()),
             "backgr" => prompt.ask(Format::Responses).with(json!({ "background": true })).anonymous(),
             "count" => post_json("ai", "/v1/responses/input_tokens", prompt.ask(Format::Responses).body().to_string()),

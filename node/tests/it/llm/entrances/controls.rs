@@ -69,6 +69,7 @@ impl Control {
 
         let mut configs = gateway.configs()[..2].to_vec();
         configs.iter_mut().for_each(|config| config["upstream"] = upstream.clone());
+        configs[0]["llm"]["passRoutes"] = json!(["POST /v1/alpha/search"]);
         let judge = json!({ "name": "judge", "upstream": { "url": mocks.judge.url() } });
         configs.push(judge.clone());
         configs.extend(self.chosen.iter().map(|llm| json!({ "name": NAME, "parent": "default", "llm": llm })));

@@ -97,7 +97,7 @@ impl Account {
         self.bodies.push(body);
         let id = |prefix: &str| format!("{prefix}{:024}", self.bodies.len() - 1);
         match path[..] {
-            ["chat", "completions"] => completion(request["stream"] == true),
+            ["chat", "completions"] | ["alpha", "search"] => completion(request["stream"] == true),
             ["files"] => ok(&json!({ "id": id("file-"), "object": "file", "purpose": "batch" })),
             ["batches"] => ok(&json!({ "id": id("batch_"), "object": "batch", "status": "in_progress" })),
             ["messages", "batches"] => ok(&json!({ "id": id("msgbatch_"), "processing_status": "in_progress" })),

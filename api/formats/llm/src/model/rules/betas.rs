@@ -84,6 +84,11 @@ impl Beta {
         self.names().any(|own| own.as_bytes() == name)
     }
 
+    /// Whether `usedBy` names this member.
+    pub fn adds(&self, key: &[u8]) -> bool {
+        !self.sign.is_empty() && [b"\"", key, b"\""].concat().starts_with(self.sign.as_bytes())
+    }
+
     /// Whether a body may use it: it has the key or string of `usedBy`, or the catalog names none.
     pub fn is_used_by(&self, body: Json<'_>) -> bool {
         memchr::memmem::find(body.raw(), self.sign.as_bytes()).is_some()

@@ -222,8 +222,10 @@ impl Rows<'_> {
     fn providers(&self, block: &Llm) -> Vec<Row> {
         let rows = block.providers.iter().map(|it| {
             let closed = (!it.not_after.is_empty()).then(|| format!("closed to {}", it.not_after.join(", ")));
-            let details =
-                Vec::from_iter([Some(it.url.clone()).filter(|url| !url.is_empty()), closed].into_iter().flatten());
+            let passed = [&it.pass_routes[..], &it.pass_betas].concat();
+            let passed = (!passed.is_empty()).then(|| format!("passes {}", passed.join(", ")));
+            let url = Some(it.url.clone()).filter(|url| !url.is_empty());
+            let details = Vec::from_iter([url, closed, passed].into_iter().flatten());
             self.row(providers::name(it), &details.join("; "), it.allow.as_ref())
         });
         rows.collect()
