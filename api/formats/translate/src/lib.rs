@@ -48,5 +48,5 @@ pub use self::{
     replay::{Lossy, to_stream, to_whole},
     stream::Stream,
     target::{ANTHROPIC_VERSION, Provider, Refused, Target, Unsupported},
-    way::{Way, needs_translation, needs_translation_to_reason, way},
+    way::{Way, lacks_agent_items, needs_translation, needs_translation_to_reason, way},
 };

@@ -154,7 +154,7 @@ fn lacks_completions(provider: Provider, body: Json<'_>) -> bool {
 
 /// Only OpenAI's own models get the items in which Codex sends its tools and its agents' messages, or asks for a compaction. Other
 /// servers of Responses refuse them, or ignore them as DeepSeek does. An unknown host may stand in front of OpenAI.
-fn lacks_agent_items(provider: Provider, model: &str) -> bool {
+pub fn lacks_agent_items(provider: Provider, model: &str) -> bool {
     let is_hosted_by_openai = model.contains("gpt-") && !model.contains("gpt-oss");
     !is_hosted_by_openai && provider.known.is_some_and(|known| !OPENAI_HOSTS.contains(&&*known.name))
 }

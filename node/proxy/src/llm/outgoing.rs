@@ -28,8 +28,10 @@ use crate::{
 
 const ANTHROPIC_VERSION: HeaderName = HeaderName::from_static("anthropic-version");
 const ANTHROPIC_BETA: HeaderName = HeaderName::from_static("anthropic-beta");
+/// Codex sets it when it has its tools and instructions among the items of `input`.
+const RESPONSES_LITE: &str = "x-openai-internal-codex-responses-lite";
 /// The caller's headers that say how its body is meant. They don't hold for a translation.
-pub(super) const OF_FORMAT: [&str; 3] = ["anthropic-version", "anthropic-beta", "openai-beta"];
+pub(super) const OF_FORMAT: [&str; 4] = ["anthropic-version", "anthropic-beta", "openai-beta", RESPONSES_LITE];
 
 /// The most that is asked for where the provider requires a limit and nobody has set one. Agents write whole files in one call.
 const REQUIRED_OUTPUT_MAX: u64 = 32_000;
@@ -250,6 +252,11 @@ impl Incoming {
         target.extend(query.into_iter().flat_map(|query| ["?", query]));
         let mut edits = RequestEdits::default();
         edits.set_target(target).map_err(|_| lost())?;
+        if recognized.is_of_responses()
+            && let Some(value) = request.headers.get(RESPONSES_LITE)
+        {
+            pass_lite(&mut edits, value, plan, candidate)?;
+        }
 
         let is_fitted = recognized.endpoint.writes_text() && is_fitted(plan, candidate);
         let lowered = lower_maximum(request, candidate).filter(|_| is_fitted);
@@ -474,6 +481,22 @@ impl Incoming {
             dropped: translated.dropped,
         }))
     }
+}
+
+/// Sends Codex's header along with its body, if that goes to the model that Codex has written it for. OpenAI refuses the header for
+/// its other models, which take the same items without it.
+fn pass_lite(edits: &mut RequestEdits, value: &[u8], plan: &Plan, candidate: &Candidate) -> Result<(), Rejection> {
+    let Candidate { target, model, provider, .. } = candidate;
+    let model = target.base_model.as_deref().unwrap_or(model);
+    let [asked, sent] = [&*plan.prompt.model, model].map(|name| name.rsplit('/').next());
+    let is_taken = asked == sent && !translate::lacks_agent_items(*provider, model);
+
+    let name = HeaderName::from_static(RESPONSES_LITE);
+    match HeaderValue::from_bytes(value) {
+        Ok(value) if is_taken => edits.set(name, value)?,
+        _ => edits.remove(name)?,
+    }
+    Ok(())
 }
 
 /// Replaces the headers of the caller's format by those of the target's.

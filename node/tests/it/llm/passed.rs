@@ -280,3 +280,26 @@ async fn one_command_opens_a_route_and_why_agrees_with_calls() {
     run("unset|provider|own|pass-route").await.ok();
     assert_eq!(search().await.status, 404);
 }
+
+#[tokio::test]
+async fn codex_keeps_its_header_only_where_its_body_keeps_its_form() {
+    const LITE: &str = "x-openai-internal-codex-responses-lite";
+    let (gateway, upstream) = start().await;
+    let tool = json!({ "type": "function", "name": "run", "parameters": { "type": "object" } });
+    let input = json!([{ "type": "additional_tools", "role": "developer", "tools": [tool] }, { "role": "user", "content": "Hi" }]);
+
+    for (model, header, has_item) in [
+        ("openai/gpt-6.3-astra", Some("true"), true),
+        ("fast", None, true),
+        ("deepseek/deepseek-chat", None, false),
+        ("smart", None, false),
+    ] {
+        let body = json!({ "model": model, "input": input, "reasoning": { "context": "all_turns" }, "store": false });
+        gateway.call(ask("/v1/responses", body).header(LITE, "true").token(&gateway.ann)).await;
+        let (seen, sent) = last(&upstream);
+        assert!(model.ends_with(sent["model"].as_str().unwrap()) || !model.contains('/'), "{model}: {sent}");
+        assert_eq!(seen.header(LITE), header, "{model}");
+        let kept = ["additional_tools", "all_turns"].map(|word| sent.to_string().contains(word));
+        assert_eq!((kept, sent["tools"].is_array()), ([has_item; 2], !has_item), "{model}: {sent}");
+    }
+}
