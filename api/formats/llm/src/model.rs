@@ -17,7 +17,7 @@ pub use self::{
     table::{BYTES_MAX, Entry, Holding, Invalid, Jump, Source, Table, built_in, stated_date},
 };
 pub(crate) use self::{names::undated, relatives::is_same_model};
-use crate::json::Json;
+use crate::{Protocol, Recognized, json::Json};
 
 /// What a model does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub struct Facts {
     pub takes_tools: bool,
     /// The same for caching prompts.
     pub caches_prompts: bool,
+    /// Whether its table lists routes for it, and the gateway serves none of them.
+    pub lacks_route: bool,
     /// What it takes.
     pub parameters: Parameters,
 }
@@ -60,13 +62,14 @@ impl Facts {
     }
 
     fn read(rules: &Rules, name: &str, entry: Json<'_>) -> Self {
-        let [mode, input, output, images, tools, caching] = entry.pick([
+        let [mode, input, output, images, tools, caching, routes] = entry.pick([
             "mode",
             "max_input_tokens",
             "max_output_tokens",
             "supports_vision",
             "supports_function_calling",
             "supports_prompt_caching",
+            "supported_endpoints",
         ]);
         let limit = |tokens: Json<'_>| u32::try_from(tokens.count()?).ok().filter(|tokens| *tokens > 0);
         let mode = match mode.escaped() {
@@ -82,7 +85,15 @@ impl Facts {
             takes_images: images.raw() == b"true",
             takes_tools: tools.raw() == b"true",
             caches_prompts: caching.raw() == b"true",
+            lacks_route: routes.items().next().is_some() && !routes.items().any(is_served),
             parameters: Parameters::read_by(rules, name, entry),
         }
     }
+}
+
+/// Whether the gateway has a route of `supported_endpoints`. LiteLLM has a path of its own for Gemini Live.
+fn is_served(path: Json<'_>) -> bool {
+    let path = path.text().unwrap_or_default();
+    path == "/vertex_ai/live"
+        || ["POST", "GET"].iter().any(|method| Recognized::of(method, &path, Protocol::OpenAi).is_some())
 }

@@ -303,3 +303,25 @@ async fn codex_keeps_its_header_only_where_its_body_keeps_its_form() {
         assert_eq!((kept, sent["tools"].is_array()), ([has_item; 2], !has_item), "{model}: {sent}");
     }
 }
+
+#[tokio::test]
+async fn what_is_not_served_says_so() {
+    let (gateway, _upstream) = start().await;
+    let send = async |call: Call| gateway.call(call.token(&gateway.ann)).await;
+
+    let response = send(ask("/v1/chat/completions", json!({ "model": "openai/gpt-live-1.1", "messages": [] }))).await;
+    assert!(
+        response.status == 404 && response.text().contains("routes that the gateway doesn't"),
+        "{}",
+        response.text()
+    );
+
+    // By these words, Claude Code goes on without the tool.
+    let tools = json!([{ "type": "advisor_20260301", "name": "advisor", "model": "claude-opus-5-6" }]);
+    let response = send(ask("/v1/messages", json!({ "model": "smart", "tools": tools, "messages": [] }))).await;
+    assert!(
+        response.status == 400 && response.text().contains("the advisor tool is not available"),
+        "{}",
+        response.text()
+    );
+}

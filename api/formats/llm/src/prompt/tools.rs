@@ -35,9 +35,11 @@ impl<'a> Reader<'a, '_> {
         let names = [name, function.get("name"), custom.get("name"), spec.get("name"), system.get("name")];
         let kind_text = kind.text().unwrap_or_default();
         if kind_text.starts_with("advisor_") {
+            // Claude Code knows the words "the advisor tool is not available", and then goes on without it.
             return Err(Invalid::Member(
                 "tools",
-                "can't have an advisor: policies and prices know one model for a request",
+                "can't have an advisor: the advisor tool is not available through this gateway, whose policies and prices know \
+                 one model for a request. Leave it out",
             ));
         }
         let is_defined = matches!(&*kind_text, "" | "function" | "custom" | "namespace");

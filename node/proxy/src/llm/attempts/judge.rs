@@ -8,10 +8,13 @@ use octelium_llm::{Cause, Endpoint, Recognized};
 use tokio::time::Instant;
 
 use super::{Attempts, OpenAttempt};
-use crate::llm::{
-    caller_key, diagnosis,
-    failed::{Failed, Verdict},
-    plan::Candidate,
+use crate::{
+    llm::{
+        caller_key, diagnosis,
+        failed::{Failed, Verdict},
+        plan::Candidate,
+    },
+    respond::{Code, Rejection},
 };
 
 impl Attempts {
@@ -73,6 +76,9 @@ impl Attempts {
             if let Some(dialect) = &self.call.dialect {
                 dialect.failure.set(Some(failed.cause));
             }
+            if matches!(failed.cause, Cause::Request | Cause::NotFound) && recognized.endpoint != Endpoint::Other {
+                self.explain_missing_route(&mut failed);
+            }
             failed.set_pause(self.shortest_pause, &self.call);
             return Err(failed);
         }
@@ -83,6 +89,20 @@ impl Attempts {
             tokio::time::sleep(pause).await;
         }
         Ok(())
+    }
+
+    /// Replaces the provider's refusal of a model that has no route here. The provider was asked first, since a table may be wrong.
+    fn explain_missing_route(&self, failed: &mut Failed) {
+        let meter = self.call.meter.borrow();
+        if meter.attempts.last().is_some_and(|last| last.candidate.provider.facts.lacks_route) {
+            let cause = format!(
+                "the provider has refused `{}` at this route, and the catalog lists it only at routes that the gateway doesn't \
+                 serve; call its own route to learn whether an administrator can open that, or use another model",
+                self.plan.prompt.model
+            );
+            failed.rejection = Rejection::new(Code::NotFound, cause);
+            failed.response = None;
+        }
     }
 
     fn has_spent_pool(&self, target: &Target, cause: Cause) -> bool {
