@@ -22986,6 +22986,8 @@ pub mod event {
         CapacityLow = 17,
         /// A selector names a model, tool, operation or host that is gone, so it no longer binds that. Since level 27.
         SelectorUnmatched = 18,
+        /// Calls use a model, service tier, tool or kind of usage that has no price. Since level 29.
+        PriceUnknown = 19,
         /// The table of prices is 90 days old, is older than the built-in one, or can't be refreshed. Since level 29.
         PricesOutdated = 21,
         /// A loaded table has prices that fall to zero or move tenfold, which wait for an administrator. Since level 29.
@@ -23017,6 +23019,7 @@ pub mod event {
                 Self::DataLost => "DATA_LOST",
                 Self::CapacityLow => "CAPACITY_LOW",
                 Self::SelectorUnmatched => "SELECTOR_UNMATCHED",
+                Self::PriceUnknown => "PRICE_UNKNOWN",
                 Self::PricesOutdated => "PRICES_OUTDATED",
                 Self::PricesHeld => "PRICES_HELD",
             }
@@ -23043,6 +23046,7 @@ pub mod event {
                 "DATA_LOST" => Some(Self::DataLost),
                 "CAPACITY_LOW" => Some(Self::CapacityLow),
                 "SELECTOR_UNMATCHED" => Some(Self::SelectorUnmatched),
+                "PRICE_UNKNOWN" => Some(Self::PriceUnknown),
                 "PRICES_OUTDATED" => Some(Self::PricesOutdated),
                 "PRICES_HELD" => Some(Self::PricesHeld),
                 _ => None,

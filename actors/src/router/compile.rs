@@ -206,8 +206,11 @@ fn route_with(
     reads |= subrequests.as_deref().map(Subrequests::reads).unwrap_or_default();
     let closing_marks: Box<[_]> = long_form::closed::marks(spec).into_iter().map(str::to_owned).collect();
     reads.mark_rules |= !closing_marks.is_empty();
-    let llm = models::service(spec, state, upstreams)
-        .map(|llm| Box::new(models::LlmService { allows: allows(service, config.as_deref(), &mut violations), ..llm }));
+    let llm = models::service(spec, state, upstreams).map(|llm| {
+        let uid = service.metadata.as_ref().map(|metadata| &metadata.uid);
+        let unknowns = upstreams.lasting(format!("unknowns {uid:?}"), Default::default);
+        Box::new(models::LlmService { allows: allows(service, config.as_deref(), &mut violations), unknowns, ..llm })
+    });
     let openapi = Api::compile(spec, state, upstreams).map_err(|violation| violations.push(violation));
     let mcp = mcp::service(spec, state, upstreams).map_err(|violation| violations.push(violation));
     let written = service.spec.as_ref().unwrap_or(spec);

@@ -19,6 +19,7 @@ mod queue;
 mod streak;
 pub mod tables;
 mod token_limit;
+mod unknowns;
 
 use std::{
     borrow::Cow,
@@ -52,6 +53,7 @@ pub use self::{
     provider::Api,
     queue::Queue,
     token_limit::{OUTPUT_DEFAULT, TokenLimit, series},
+    unknowns::{CALLERS_MAX, Sighting, Unknowns},
 };
 use super::{Choice, EffectiveConfig, Route, guards::Guard};
 
@@ -87,6 +89,8 @@ pub struct LlmService {
     pub prices: tables::Prices,
     /// Who may use its providers and models.
     pub allows: Allows,
+    /// What its calls have used that has no price.
+    pub unknowns: Arc<Unknowns>,
 }
 
 /// The `llm` block of a configuration.
@@ -276,6 +280,17 @@ impl Target {
     /// The provider's host; empty while its container isn't ready.
     pub fn host(&self) -> &str {
         self.config.upstream.as_ref().map_or("", |upstream| &upstream.host)
+    }
+
+    /// Whether it restricts or changes calls by settings of its own, apart from its price.
+    pub fn has_settings(&self) -> bool {
+        self.condition.is_some()
+            || self.output_max.is_some()
+            || self.base_model.is_some()
+            || self.api_version.is_some()
+            || self.takes_effort.is_some()
+            || self.chosen_api != model_route::Api::Unset
+            || self.overrides != Overrides::default()
     }
 
     /// Its name for the model that was asked for, as far as that is known without a request.

@@ -19,6 +19,7 @@ mod nodes;
 mod prices;
 mod selectors;
 mod serving;
+mod unknowns;
 mod words;
 
 use std::{
@@ -43,6 +44,7 @@ pub(crate) use self::{
     list::list,
     nodes::{no_commit, no_disk, no_quorum},
     serving::answer,
+    unknowns::is_still_unpriced,
     words::plain,
 };
 use crate::{Control, Inner};

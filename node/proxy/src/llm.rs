@@ -13,9 +13,11 @@
 //! [`dialect`] serves LiteLLM's callers.
 //! [`voice`] relays conversations over WebSocket.
 //! [`diagnosis`] prepares a failed attempt for the [`report`] and the [`record`].
+//! [`announce`] passes on what had no price.
 
 pub(crate) mod admit;
 pub(crate) mod amend;
+pub(crate) mod announce;
 mod attempts;
 mod background;
 mod budgets;

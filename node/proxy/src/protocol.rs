@@ -477,6 +477,7 @@ pub(crate) fn finish(exchange: &mut Exchange) {
         Protocol::Llm(call) => {
             llm::finish(call, &mut exchange.outcome.rejection);
             exchange.outcome.upstream_id = llm::record::take_provider_id(call);
+            llm::announce::unknowns(call, exchange);
         }
         Protocol::Mcp(call) => {
             mcp::finish(call, &mut exchange.outcome);

@@ -112,6 +112,7 @@ mod llm {
     mod streams;
     mod translated;
     mod translated_conversations;
+    mod unknown_prices;
 }
 mod lockout;
 #[cfg(feature = "lua")]

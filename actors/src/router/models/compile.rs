@@ -112,6 +112,7 @@ pub fn service(spec: &Spec, state: &State, upstreams: &Upstreams) -> Option<LlmS
             limits,
             prices: Prices::compile(config, state, upstreams),
             allows: Allows::default(),
+            unknowns: Arc::default(),
         }
     })
 }

@@ -31,7 +31,7 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The types whose subject is a Credential.
 const OF_KEYS: [Type; 2] = [Type::KeyExpiring, Type::KeyMakerLeft];
 /// Each other type, the methods of which any shows its facts, and whether they show them to teams.
-const SHOWN_BY: [(Type, &[&str], bool); 18] = [
+const SHOWN_BY: [(Type, &[&str], bool); 19] = [
     (Type::BudgetWarning, &["ListRateLimits"], true),
     (Type::BudgetSpent, &["ListRateLimits"], true),
     (Type::ProviderFailing, &["ListServiceHealth", "ListTargets"], true),
@@ -48,6 +48,7 @@ const SHOWN_BY: [(Type, &[&str], bool); 18] = [
     (Type::ExportFailing, &["GetTraffic"], false),
     (Type::ApprovalPending, &["ReadAccessLog"], true),
     (Type::ToolChanged, &["ReadAccessLog"], true),
+    (Type::PriceUnknown, &["ReadAccessLog"], true),
     (Type::AccidentalAdministrator, &["ListAccess"], false),
     (Type::SelectorUnmatched, &["ListAccess"], true),
 ];

@@ -1,4 +1,4 @@
-//! What nodes notice while they serve, and keep only in their memory: failing providers, upstreams and exports, changed tools, and memory pressure.
+//! What nodes notice while they serve, and keep only in their memory: failing providers, upstreams and exports, changed tools, unknown prices, and memory pressure.
 
 mod report;
 
@@ -16,14 +16,14 @@ use self::report::{Finding, Report};
 use super::{
     Outcome, alarms, capacity,
     found::{Found, Problem, team_of},
-    words,
+    unknowns, words,
 };
 use crate::{
     Inner,
     reports::traffic::health::{self, Errors, WINDOW_SECONDS},
 };
 
-pub(super) const TYPES: [Type; 7] = [
+pub(super) const TYPES: [Type; 8] = [
     Type::ProviderFailing,
     Type::UpstreamFailing,
     Type::ExportFailing,
@@ -31,6 +31,7 @@ pub(super) const TYPES: [Type; 7] = [
     Type::DependencyFailing,
     Type::DataLost,
     Type::CapacityLow,
+    Type::PriceUnknown,
 ];
 
 /// Also returns when a node has started, if that was within the window. `missing` has the members that don't answer, and since when.
@@ -64,6 +65,9 @@ pub(super) async fn read(inner: &Inner, missing: &mut HashMap<String, Instant>) 
     for alarm in reports.iter().flat_map(|report| report.alarms.clone()).chain(of_limits) {
         alarms::add(&mut found, &store.state(), alarm);
     }
+
+    let sightings = reports.iter().flat_map(|report| &report.unknowns);
+    unknowns::add(&mut found, &store.state(), &store.views.routes.load(), sightings);
 
     let of_errors = errors.unhealthy.into_iter().map(|health| {
         let is_critical = health.state() == service_health::State::Failing;

@@ -121,6 +121,7 @@ fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
     let what = match first.r#type() {
         Type::BudgetWarning => "budgets near their limit",
         Type::BudgetSpent => "spent budgets",
+        Type::PriceUnknown => "unknown prices",
         Type::ProviderFailing => "failing providers",
         Type::UpstreamFailing => "failing upstreams",
         Type::KeyExpiring => "expiring keys",

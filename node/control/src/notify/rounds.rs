@@ -1,11 +1,15 @@
 //! Reads the events every few seconds, has each Notifier's messages planned, and commits them with what they have told.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use octelium_api::{
     Kind, Object,
     core::{Event, event::Type},
-    level::Level,
+    level::{self, Level},
     name,
 };
 use octelium_consensus::{Write, spawn::spawn_blocking, state::keyspace::NOTIFIERS};
@@ -27,8 +31,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The most keys of deleted Notifiers that one round removes.
 const ORPHANS_MAX: usize = 5_000;
 
-/// A leader without [`Level::MEMBERS`] would report these as resolved, so they wait until all nodes have it.
-const NEWER_TYPES: [Type; 2] = [Type::AccidentalAdministrator, Type::KeyMakerLeft];
+/// A leader without one of these levels would report the types that came with it as resolved, so they wait until all nodes have it.
+const LEVELS_OF_TYPES: [Level; 2] = [Level::MEMBERS, Level::ESTIMATES];
 
 /// By the uids of their Notifiers.
 type Planners = HashMap<String, Planner>;
@@ -60,13 +64,8 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
         return Ok(());
     }
     let (reading, own, mut taken) = (Box::pin(events::read(inner)).await, inner.clone(), std::mem::take(planners));
-    let has_newer = reading.events().any(|event| NEWER_TYPES.contains(&event.r#type()));
-    let replica = &inner.store.replica;
-    let is_mixed = has_newer
-        && !replica.knows_level(Level::MEMBERS)
-        && Box::pin(replica.check_level(Level::MEMBERS)).await.is_err();
-    let withheld: &[Type] = if is_mixed { &NEWER_TYPES } else { &[] };
-    let planning = spawn_blocking(move || (plan_all(&own, &reading, withheld, &mut taken), taken));
+    let withheld = Box::pin(withheld_types(inner, &reading)).await;
+    let planning = spawn_blocking(move || (plan_all(&own, &reading, &withheld, &mut taken), taken));
     let planned = planning.await;
     count_if_panic(inner, &planned);
     let Ok((all, taken)) = planned else { return Ok(()) };
@@ -76,6 +75,23 @@ async fn round(inner: &Arc<Inner>, planners: &mut Planners) -> Result<(), Reject
     // They count their messages as made, so they start afresh unless those are stored.
     *planners = taken;
     Ok(())
+}
+
+/// The types of open events that a member may not know.
+async fn withheld_types(inner: &Inner, reading: &Reading) -> Vec<Type> {
+    let replica = &inner.store.replica;
+    let open: BTreeSet<_> = reading.events().map(Event::r#type).collect();
+    let level_of =
+        |kind: Type| level::SCHEMA.get(&format!("octelium.api.main.core.v1.Event.Type.{}", kind.as_str_name()));
+
+    let mut withheld = Vec::new();
+    for level in LEVELS_OF_TYPES {
+        let types: Vec<_> = open.iter().copied().filter(|kind| level_of(*kind) == Some(level)).collect();
+        if !types.is_empty() && !replica.knows_level(level) && replica.check_level(level).await.is_err() {
+            withheld.extend(types);
+        }
+    }
+    withheld
 }
 
 fn plan_all(inner: &Inner, reading: &Reading, withheld: &[Type], planners: &mut Planners) -> Vec<Planned> {
@@ -91,8 +107,12 @@ fn plan_all(inner: &Inner, reading: &Reading, withheld: &[Type], planners: &mut 
     for event in events().filter(|event| !event.team.is_empty()) {
         by_team.entry(Some(event.team.as_str())).or_default().push(event);
     }
+    let routes = inner.store.views.routes.load_full();
     let outcome = |told: &Told| match told.event.r#type() {
         kind if withheld.contains(&kind) => Outcome::Unknown,
+        Type::PriceUnknown if events::is_still_unpriced(&routes, &told.event.key, unix - told.opened_unix) => {
+            Outcome::Unknown
+        }
         kind => reading.outcome(kind, &told.event.key, told.opened_unix),
     };
     let (mut all, page) = (Vec::new(), page(inner));

@@ -20,6 +20,9 @@ const NAME_BYTES_MAX: usize = 256;
 pub(crate) const UNKNOWNS_MAX: usize = 8;
 /// The name of Anthropic's fast mode, which is priced like a tier.
 const FAST_MODE: &str = "fast";
+/// The names of the two kinds of usage that a table can price.
+const REGION: &str = "inference_geo";
+const HOUR_CACHE: &str = "long-lived cache writes";
 
 /// Something that a call has used or asked for, and that has no price.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -145,6 +148,18 @@ impl Price {
     /// Whether it stands in for a price that nobody has stated, so that it is no upper bound.
     pub fn is_estimate(&self) -> bool {
         self.basis == Basis::Family
+    }
+
+    /// Whether it has rates for what a call of its model has lacked.
+    pub fn prices(&self, unknown: &Unknown) -> bool {
+        match unknown {
+            Unknown::Model(_) => !self.is_guess(),
+            Unknown::Tier(name) if name == FAST_MODE => self.factors[0].is_some(),
+            Unknown::Tier(name) => Tier::named(name).is_some_and(|tier| !self.lacks_rates(tier, &Usage::default())),
+            Unknown::Usage(name) if name == REGION => self.factors[1].is_some(),
+            Unknown::Usage(name) if name == HOUR_CACHE => self.charges(Kind::CacheWriteHour),
+            Unknown::Tool(_) | Unknown::Usage(_) => false,
+        }
     }
 
     fn is_guess(&self) -> bool {
@@ -397,13 +412,13 @@ impl Bill<'_> {
         // The clouds have their regional surcharges in their rates.
         if reading.is_regional == Some(true) && price.factors[1].is_none() && self.quote.is_at("anthropic") {
             amount = times(amount, thousandths(estimates().region_factor));
-            cost.note(Unknown::Usage("inference_geo".to_owned()));
+            cost.note(Unknown::Usage(REGION.to_owned()));
         }
         if self.lacks_hour_rate(price) {
             // Where it is listed, a long-lived cache costs twice the input, and a short-lived one at least once.
             let tokens = self.usage.cache_write_hour.min(self.usage.input);
             amount = amount.saturating_add(self.of_tokens(price, Kind::Input, tokens));
-            cost.note(Unknown::Usage("long-lived cache writes".to_owned()));
+            cost.note(Unknown::Usage(HOUR_CACHE.to_owned()));
         }
         cost.add(amount);
     }

@@ -13,7 +13,7 @@ use prost::Message;
 
 use crate::{
     Inner,
-    events::{Alarm, capacity},
+    events::{Alarm, capacity, unknowns},
     reports::{access_log::Source, models, traffic::health},
 };
 
@@ -40,6 +40,8 @@ pub struct Report {
     pub alarms: Vec<Alarm>,
     #[prost(message, repeated, tag = "6")]
     pub capacity: Vec<Capacity>,
+    #[prost(message, repeated, tag = "7")]
+    pub unknowns: Vec<unknowns::report::Reported>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -115,7 +117,8 @@ pub(crate) fn answer(inner: &Inner) -> Vec<u8> {
     });
     let (is_partial, up_seconds) = (findings.len() < count, views.traffic.age().as_secs());
     let alarms = inner.alarms.open();
-    Report { node: Some(node), up_seconds, findings, is_partial, alarms, capacity: capacity::own(inner) }
+    let unknowns = unknowns::report::own(&routes);
+    Report { node: Some(node), up_seconds, findings, is_partial, alarms, capacity: capacity::own(inner), unknowns }
         .encode_to_vec()
 }
 

@@ -23,9 +23,10 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListEvents");
 
 /// What the events of each type are about.
-pub const TYPES: [(Type, &str); 20] = [
+pub const TYPES: [(Type, &str); 21] = [
     (Type::BudgetWarning, "Budgets near their limit"),
     (Type::BudgetSpent, "Spent budgets"),
+    (Type::PriceUnknown, "Unknown prices"),
     (Type::ProviderFailing, "Failing providers"),
     (Type::UpstreamFailing, "Failing Services"),
     (Type::KeyExpiring, "Expiring keys"),
