@@ -84,10 +84,11 @@ def create(file: File) -> dict[str, str]:
     post("/team/member_add", team_id="search", member={"user_id": "eve", "role": "user"})
 
     keys = KEYS | {f"app-{number}": {"models": ["main"]} for number in range(FURTHER_KEYS)}
-    created = {alias: post("/key/generate", key_alias=alias, **settings) for alias, settings in keys.items()}
+    created = {alias: post("/key/generate", key_alias=alias, **settings)["key"] for alias, settings in keys.items()}
     ADMINISTRATOR.put("/management/v1/apps/definition", json={"resource_type": "virtual_key"}).raise_for_status()
-    post("/management/v1/apps", resource_id=created["app"]["key_id"], budget={"max_budget": 1})
-    return {alias: key["key"] for alias, key in created.items()}
+    [app] = ADMINISTRATOR.get("/key/list", params={"key_alias": "app", "return_full_object": True}).json()["keys"]
+    post("/management/v1/apps", resource_id=app["key_id"], budget={"max_budget": 1})
+    return created
 
 
 def has_spent(aliases: list[str]) -> bool:
