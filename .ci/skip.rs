@@ -34,10 +34,12 @@ pub fn log() -> PathBuf {
 }
 
 /// A path below `target/tools`. Its first component names the script in `.ci/tools` that installs it. Skips the test if it is missing.
+/// `.ci/newest` names another folder in `OCTELIUM_TOOLS`.
 #[track_caller]
 pub fn tool(name: &str) -> Option<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join(".ci").is_dir());
-    let path = root.expect("the crate is in the repository").join("target/tools").join(name);
+    let usual = || root.expect("the crate is in the repository").join("target/tools");
+    let path = env::var_os("OCTELIUM_TOOLS").map_or_else(usual, PathBuf::from).join(name);
     if !path.exists() {
         let script = name.split_once('/').map_or(name, |(script, _)| script);
         let script = if matches!(script, "seaweedfs" | "vault" | "duckdb") { "archive" } else { script };

@@ -26,6 +26,7 @@ mod llm {
     mod agents;
     mod frameworks;
     mod media;
+    mod months_later;
     mod objects;
     mod results;
     mod usage;

@@ -40,7 +40,7 @@ class Agent:
         (self.home / path).write_text(json.dumps(settings))
 
     def prepare(self, model: str) -> list[str | Path]:
-        """Returns the command of the next turn."""
+        """Returns the command of the next turn. Without a model, Claude Code and Codex use their defaults."""
         raise NotImplementedError
 
     def read(self, name: str) -> Step:
@@ -55,9 +55,11 @@ class Agent:
 
 class ClaudeCode(Agent):
     def prepare(self, model: str) -> list[str | Path]:
-        self.environment |= {"ANTHROPIC_BASE_URL": self.url, "ANTHROPIC_AUTH_TOKEN": self.key, "ANTHROPIC_DEFAULT_HAIKU_MODEL": model}
+        self.environment |= {"ANTHROPIC_BASE_URL": self.url, "ANTHROPIC_AUTH_TOKEN": self.key}
+        self.environment |= {"ANTHROPIC_DEFAULT_HAIKU_MODEL": model} if model else {}
         self.environment |= {"DISABLE_TELEMETRY": "1", "DISABLE_ERROR_REPORTING": "1", "DISABLE_AUTOUPDATER": "1"}
-        return [PACKAGES / f"@anthropic-ai/claude-code-{PLATFORM}/claude", "--model", model, "--print", *["--continue"] * self.has_begun]
+        choice = ["--model", model] if model else []
+        return [PACKAGES / f"@anthropic-ai/claude-code-{PLATFORM}/claude", *choice, "--print", *["--continue"] * self.has_begun]
 
     def read(self, name: str) -> Step:
         return Step("Read", {"file_path": name})
@@ -74,7 +76,8 @@ class Codex(Agent):
     def prepare(self, model: str) -> list[str | Path]:
         provider = f'model_providers.gw={{name="{self.provider}",base_url="{self.url}/v1",env_key="GW_KEY"}}'
         settings = ["-c", "model_provider=gw", "-c", provider, "-c", "analytics.enabled=false"]
-        return [PACKAGES / ".bin/codex", "-m", self.alias or model, *settings, "exec", *["resume", "--last", "-"] * self.has_begun]
+        choice = ["-m", self.alias or model] if model else []
+        return [PACKAGES / ".bin/codex", *choice, *settings, "exec", *["resume", "--last", "-"] * self.has_begun]
 
     def read(self, name: str) -> Step:
         return Step("exec_command", {"cmd": f"cat {name}"})

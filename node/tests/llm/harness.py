@@ -9,7 +9,7 @@ from gateway import Gateway, resource
 from provider import KEY, PATHS, PROJECT, Provider
 from rules import Json
 
-TOOLS = Path(__file__).resolve().parents[3] / "target/tools/llm"
+TOOLS = Path(os.environ.get("OCTELIUM_TOOLS") or Path(__file__).resolve().parents[3] / "target/tools") / "llm"
 
 GPT = "openai/gpt-5.6"
 SONNET = "anthropic/claude-sonnet-5"

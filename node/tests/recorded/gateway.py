@@ -87,7 +87,8 @@ class Handler(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         try:
             while True:
-                request = Request(*read_message(self.rfile))
+                method = self.rfile.peek().partition(b" ")[0].decode()
+                request = Request(*read_message(self.rfile), method)
                 if "/responses/resp_" in request.path:  # The node polls a background response at any time.
                     response = Response(200, {}, b'{"status": "cancelled"}')
                 else:
@@ -164,9 +165,10 @@ class Gateway:
         manifest.write_text("\n---\n".join(map(json.dumps, documents)))
         self.control("apply", str(manifest), "--wait")
 
-    def serve(self, upstreams: set[Upstream], plugin: Json | None = None) -> None:
-        """Gives each upstream a Service for all names of models."""
+    def serve(self, upstreams: set[Upstream], plugin: Json | None = None, **settings: Any) -> None:
+        """Gives each upstream a Service for all names of models. The settings go into its `llm`."""
         llm: Json = {"models": [{"name": "*", "targets": [{"config": "mock"}]}], "passThrough": ["AUDIO", "IMAGES", "RERANK"]}
+        llm |= settings
         if plugin:
             llm["plugins"] = [{"name": "plugin", "condition": {"matchAny": True}} | plugin]
         spec = {"mode": "LLM", "isPublic": True, "authorization": {"policies": ["allow-all"]}, "config": {"llm": llm}}
