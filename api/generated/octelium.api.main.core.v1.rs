@@ -22992,6 +22992,8 @@ pub mod event {
         PricesOutdated = 21,
         /// A loaded table has prices that fall to zero or move tenfold, which wait for an administrator. Since level 29.
         PricesHeld = 22,
+        /// A provider retires a model within a month, or has done so, and it is still a target or is still called. Since level 29.
+        ModelRetiring = 23,
     }
     impl Type {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -23022,6 +23024,7 @@ pub mod event {
                 Self::PriceUnknown => "PRICE_UNKNOWN",
                 Self::PricesOutdated => "PRICES_OUTDATED",
                 Self::PricesHeld => "PRICES_HELD",
+                Self::ModelRetiring => "MODEL_RETIRING",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -23049,6 +23052,7 @@ pub mod event {
                 "PRICE_UNKNOWN" => Some(Self::PriceUnknown),
                 "PRICES_OUTDATED" => Some(Self::PricesOutdated),
                 "PRICES_HELD" => Some(Self::PricesHeld),
+                "MODEL_RETIRING" => Some(Self::ModelRetiring),
                 _ => None,
             }
         }

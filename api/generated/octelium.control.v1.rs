@@ -5884,6 +5884,9 @@ pub struct ModelPrice {
     /// `price`, `Config NAME`, `self-hosted`, `loaded` with the day, or `built in` with the source and its version.
     #[prost(string, tag = "8")]
     pub source: ::prost::alloc::string::String,
+    /// The day on which the provider retires the model, like `2027-01-20`. It may have passed. Empty if the table names none.
+    #[prost(string, tag = "20")]
+    pub retirement: ::prost::alloc::string::String,
 }
 impl ::prost::Name for ModelPrice {
     const NAME: &'static str = "ModelPrice";
@@ -6329,6 +6332,9 @@ pub struct TargetState {
     /// With `maxConcurrent`: the calls that now wait for such a slot.
     #[prost(uint64, tag = "13")]
     pub waiting: u64,
+    /// The day on which the provider retires the model, like `2027-01-20`. It may have passed. Empty if the table names none.
+    #[prost(string, tag = "14")]
+    pub retirement: ::prost::alloc::string::String,
 }
 impl ::prost::Name for TargetState {
     const NAME: &'static str = "TargetState";

@@ -16,6 +16,7 @@ mod prefixes;
 pub(super) mod prices;
 mod provider;
 mod queue;
+pub mod retirement;
 mod streak;
 pub mod tables;
 mod token_limit;

@@ -36,7 +36,8 @@ const TABLE_BYTES_MAX: u64 = 32 << 20;
 /// How many models are named for each kind of change.
 const NAMED_MAX: usize = 10;
 const IN_EFFECT_WITHIN: Duration = Duration::from_secs(60);
-const COLUMNS: [&str; 8] = ["Model", "Provider", "Input", "Output", "Cache read", "Cache write", "Request", "Source"];
+const COLUMNS: [&str; 9] =
+    ["Model", "Provider", "Input", "Output", "Cache read", "Cache write", "Request", "Source", "Retires"];
 
 /// The earlier spellings, with the noun first.
 #[derive(Debug, clap::Args)]
@@ -291,15 +292,21 @@ fn table_document(table: &PriceTable) -> Value {
 }
 
 fn cells(price: &ModelPrice) -> Vec<String> {
-    let ModelPrice { model, provider, input, output, cache_read, cache_write, request, source } = price;
+    let ModelPrice { model, provider, input, output, cache_read, cache_write, request, source, retirement } = price;
     let texts = [model, provider, input, output, cache_read, cache_write, request];
     let source = if source.is_empty() { "no price" } else { source };
-    texts.into_iter().map(|text| if text.is_empty() { "-" } else { text }).chain([source]).map(str::to_owned).collect()
+    texts
+        .into_iter()
+        .map(|text| if text.is_empty() { "-" } else { text })
+        .chain([source, retirement])
+        .map(str::to_owned)
+        .collect()
 }
 
 fn document(price: &ModelPrice) -> Value {
     json!({
         "model": price.model, "provider": price.provider, "input": price.input, "output": price.output,
         "cacheRead": price.cache_read, "cacheWrite": price.cache_write, "request": price.request, "source": price.source,
+        "retirement": price.retirement,
     })
 }

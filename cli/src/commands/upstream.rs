@@ -147,5 +147,6 @@ fn document(target: &TargetState) -> Value {
         "firstContentMicroseconds": target.first_content_microseconds,
         "coolingNodes": target.cooling_nodes, "coolingMilliseconds": target.cooling_milliseconds,
         "maxConcurrent": target.max_concurrent, "running": target.running, "waiting": target.waiting,
+        "retirement": target.retirement,
     })
 }

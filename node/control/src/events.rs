@@ -1,6 +1,6 @@
 //! What needs attention now. The console lists these events, and Notifiers send them.
 //!
-//! Nothing is stored. `administrators`, `budgets`, `deletions`, `keys`, `makers`, `approvals`, `prices`, `selectors` and `certificates` read the state, `nodes` asks how the members are, and `serving`
+//! Nothing is stored. `administrators`, `budgets`, `deletions`, `keys`, `makers`, `approvals`, `prices`, `retirements`, `selectors` and `certificates` read the state, `nodes` asks how the members are, and `serving`
 //! asks what each of them has noticed while it serves. `list` shows a caller what other methods would show too.
 
 mod administrators;
@@ -17,6 +17,7 @@ mod list;
 mod makers;
 mod nodes;
 mod prices;
+mod retirements;
 mod selectors;
 mod serving;
 mod unknowns;
@@ -134,7 +135,7 @@ struct Source {
     read: fn(&Arc<Inner>, &State, &mut Found),
 }
 
-const SOURCES: [Source; 9] = [
+const SOURCES: [Source; 10] = [
     Source {
         types: &[Type::DependencyFailing, Type::NodeUnhealthy],
         version: |_, state| state.index(),
@@ -155,6 +156,7 @@ const SOURCES: [Source; 9] = [
     Source { types: &[Type::AccidentalAdministrator], version: administrators::version, read: administrators::read },
     Source { types: &[Type::SelectorUnmatched], version: selectors::version, read: selectors::read },
     Source { types: &[Type::PricesOutdated, Type::PricesHeld], version: prices::version, read: prices::read },
+    Source { types: &[Type::ModelRetiring], version: retirements::version, read: retirements::read },
     Source { types: &[Type::ApprovalPending], version: |_, state| approvals::version(state), read: approvals::read },
     Source {
         types: &[Type::CertificateExpiring],

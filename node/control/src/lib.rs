@@ -25,6 +25,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+pub use octelium_actors::router::models::retirement;
 use octelium_actors::{Views, rehearsal::Reader, supervisor::Restarts, view::Published};
 use octelium_api::meta::ObjectReference;
 pub use octelium_consensus::question;

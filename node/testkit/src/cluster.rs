@@ -58,6 +58,7 @@ impl Cluster {
     /// `adjust` changes what no setting can.
     pub async fn adjusted(settings: Settings, adjust: impl FnOnce(&mut Config)) -> Self {
         rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+        octelium_control::retirement::fix_today(crate::RETIREMENTS_AS_OF);
         let directory = tempfile::tempdir().unwrap();
         let for_tests = Settings {
             domain: Some(DOMAIN.to_owned()),

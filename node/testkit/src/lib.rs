@@ -41,6 +41,8 @@ pub use tier::by_tier;
 
 /// Longer than anything here takes, on the slowest machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
+/// What nodes take for today when they warn of retirements. No model of the catalog ends near it.
+pub const RETIREMENTS_AS_OF: &str = "2020-01-01";
 
 /// Asks again and again until there is something; fails the test if there never is.
 pub fn until<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> impl Future<Output = T> {

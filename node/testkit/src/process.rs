@@ -42,6 +42,7 @@ fn program(name: &str) -> PathBuf {
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(program("octelium-node"));
     command.args(arguments).env_clear().env("NO_COLOR", "1").stdin(Stdio::null()).kill_on_drop(true);
+    command.env(octelium_control::retirement::TODAY_VARIABLE, crate::RETIREMENTS_AS_OF);
     command
 }
 

@@ -63,6 +63,7 @@ def follow(pipe):
 def start(programs, home, time, handed_out):
     """Runs a node on `home/data`, and its upstreams."""
     environment = {"LD_PRELOAD": str(FAKETIME), "FAKETIME": time, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "TZ": "UTC", "NO_COLOR": "1"}
+    environment["OCTELIUM_RETIREMENTS_AS_OF"] = "2020-01-01"
     command = [programs / "octelium-node", "start", "--domain", DOMAIN, "--data-dir", home / "data", "--workers", "1"]
     command += ["--listen", "https://127.0.0.1:0", "--tunnel-listen", "off", "--trusted-hops", TRUSTED_HOP]
     # On a busy machine, a commit can take longer than a strict limit waits by default.

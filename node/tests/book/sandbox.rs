@@ -43,6 +43,7 @@ pub fn is_available() -> bool {
 fn unshare() -> Command {
     let mut command = Command::new("setpriv");
     command.env_clear().env("PATH", PATH).args(["--pdeathsig=KILL", "unshare"]);
+    command.env(octelium_control::retirement::TODAY_VARIABLE, octelium_testkit::RETIREMENTS_AS_OF);
     if fs::metadata("/proc/self").unwrap().uid() != 0 {
         command.arg("--map-root-user");
     }

@@ -107,6 +107,7 @@ mod llm {
     mod prices;
     mod queues;
     mod restarts;
+    mod retirements;
     mod settlement;
     mod stopping;
     mod streams;

@@ -2,7 +2,7 @@
 
 use std::{
     io::Read,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use arc_swap::ArcSwap;
@@ -18,10 +18,14 @@ use octelium_consensus::{
     state::keyspace,
 };
 use octelium_llm::model::{self, Invalid, Table, Tables};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::ClusterTargets;
 use crate::router::{compile::Upstreams, configs};
+
+/// The loaded table that the router has opened last, with the head of its envelope. It spares a change reading that again.
+static LAST_LOADED: Mutex<(Vec<u8>, Weak<Opened>)> = Mutex::new((Vec::new(), Weak::new()));
 
 /// Why a table can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -128,9 +132,13 @@ pub struct Prices {
 }
 
 impl Prices {
-    /// Those of a Service without a Config. It blocks while it reads the loaded table.
+    /// Those of a Service without a Config. It blocks if it must read the loaded table.
     pub fn of_cluster(state: &State, sealing: &SealingKey) -> Self {
-        let loaded = state.key(keyspace::PRICES).map(|sealed| Arc::new(Opened::loaded(sealed, Some(sealing))));
+        let loaded = state.key(keyspace::PRICES).map(|sealed| {
+            let (known, last) = LAST_LOADED.lock().clone();
+            let last = last.upgrade().filter(|last| known == head(sealed) && last.table.is_ok());
+            last.unwrap_or_else(|| Arc::new(Opened::loaded(sealed, Some(sealing))))
+        });
         Self { loaded, ..Self::default() }
     }
 
@@ -144,9 +152,11 @@ impl Prices {
                 Opened::new(format!("Config {}", stored.object.name()), data.and_then(|data| read_config(&data)))
             })
         });
-        let loaded = state
-            .key(keyspace::PRICES)
-            .map(|sealed| upstreams.lasting(format!("prices {:?}", head(sealed)), || Opened::loaded(sealed, sealing)));
+        let loaded = state.key(keyspace::PRICES).map(|sealed| {
+            let opened = upstreams.lasting(format!("prices {:?}", head(sealed)), || Opened::loaded(sealed, sealing));
+            *LAST_LOADED.lock() = (head(sealed).to_vec(), Arc::downgrade(&opened));
+            opened
+        });
         Self { config, loaded, ..Self::default() }
     }
 

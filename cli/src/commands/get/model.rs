@@ -1,7 +1,10 @@
 //! `get models` and `get providers`: parts of the Services that serve language models.
 
+use std::collections::BTreeSet;
+
 use octelium_api::{
     Kind, Object,
+    control::{ListTargetsRequest, TargetState},
     core::service::{
         Spec,
         spec::{
@@ -48,7 +51,16 @@ struct Part {
 /// # Errors
 /// If there is no such model or Service, or the server refuses.
 pub(crate) async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
-    print(cluster, arguments, verb, "model", &["Name", "Service", "Targets", "Allow"], models_of).await
+    let request = ListTargetsRequest { service: arguments.service.clone().unwrap_or_default() };
+    // Reading a Service needs no right to see its targets' states.
+    let states = cluster.control(async |control| control.list_targets(request.clone()).await).await;
+    let states = states.map(|list| list.targets).unwrap_or_default();
+    let parts = |service: &str, spec: &Spec| {
+        let mut parts = models_of(spec);
+        parts.iter_mut().for_each(|part| part.cells.push(retirements(&states, service, &part.name)));
+        parts
+    };
+    print(cluster, arguments, verb, "model", &["Name", "Service", "Targets", "Allow", "Retires"], parts).await
 }
 
 /// Prints the providers.
@@ -57,7 +69,7 @@ pub(crate) async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: V
 /// If there is no such provider or Service, or the server refuses.
 pub(crate) async fn providers(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let columns = ["Name", "Service", "Type", "URL", "Secret", "Allow"];
-    print(cluster, arguments, verb, "provider", &columns, |spec| providers_of(spec).iter().map(provider).collect())
+    print(cluster, arguments, verb, "provider", &columns, |_, spec| providers_of(spec).iter().map(provider).collect())
         .await
 }
 
@@ -67,7 +79,7 @@ async fn print(
     verb: Verb,
     noun: &str,
     columns: &[&str],
-    parts: fn(&Spec) -> Vec<Part>,
+    parts: impl Fn(&str, &Spec) -> Vec<Part>,
 ) -> anyhow::Result<()> {
     let services = match &arguments.service {
         Some(name) => vec![names::find(cluster, Kind::Service, &kinds::full_name(Kind::Service, name)).await?],
@@ -76,7 +88,8 @@ async fn print(
     let mut all = Vec::new();
     for object in &services {
         let Object::Service(service) = object else { continue };
-        all.extend(service.spec.iter().flat_map(parts).map(|part| (object.name().to_owned(), part)));
+        let own = service.spec.iter().flat_map(|spec| parts(object.name(), spec));
+        all.extend(own.map(|part| (object.name().to_owned(), part)));
     }
     listing::select(noun, &mut all, &arguments.names, |(_, part)| &part.name)?;
     let (mut rows, mut items) = (Vec::new(), Vec::new());
@@ -86,6 +99,13 @@ async fn print(
     }
     let empty = &format!("no {noun} found\n");
     arguments.view.print(verb, Listing { columns, rows, document: json!({ "items": items }), empty })
+}
+
+/// The targets of a model that their providers retire, like `openai/gpt-5=2026-12-11`.
+fn retirements(states: &[TargetState], service: &str, model: &str) -> String {
+    let own = states.iter().filter(|it| it.service == service && it.name == model && !it.retirement.is_empty());
+    let all: BTreeSet<_> = own.map(|it| format!("{}/{}={}", it.config, it.model, it.retirement)).collect();
+    Vec::from_iter(all).join(",")
 }
 
 fn providers_of(spec: &Spec) -> &[Provider] {

@@ -31,7 +31,7 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The types whose subject is a Credential.
 const OF_KEYS: [Type; 2] = [Type::KeyExpiring, Type::KeyMakerLeft];
 /// Each other type, the methods of which any shows its facts, and whether they show them to teams.
-const SHOWN_BY: [(Type, &[&str], bool); 19] = [
+const SHOWN_BY: [(Type, &[&str], bool); 20] = [
     (Type::BudgetWarning, &["ListRateLimits"], true),
     (Type::BudgetSpent, &["ListRateLimits"], true),
     (Type::ProviderFailing, &["ListServiceHealth", "ListTargets"], true),
@@ -51,6 +51,7 @@ const SHOWN_BY: [(Type, &[&str], bool); 19] = [
     (Type::PriceUnknown, &["ReadAccessLog"], true),
     (Type::AccidentalAdministrator, &["ListAccess"], false),
     (Type::SelectorUnmatched, &["ListAccess"], true),
+    (Type::ModelRetiring, &["SummarizeUsage"], true),
 ];
 
 /// What a caller may see.
@@ -75,6 +76,12 @@ impl Visible {
         }
         if rights.is_some_and(|rights| !(rights.may_read(Kind::User) && rights.may_read(Kind::Credential))) {
             scopes.remove(&Type::AccidentalAdministrator);
+        }
+        // Beside callers, it names a target.
+        match scopes.get(&Type::ProviderFailing).cloned() {
+            Some(Scope::All) => {}
+            Some(teams) => _ = scopes.entry(Type::ModelRetiring).and_modify(|scope| *scope = teams),
+            None => _ = scopes.remove(&Type::ModelRetiring),
         }
         let for_keys = rights.filter(|rights| !rights.may_read(Kind::Credential)).cloned();
         match for_keys.as_ref().filter(|rights| rights.lists_by_role(Kind::Credential)) {

@@ -140,6 +140,7 @@ fn summary(events: &[&Event], is_resolved: bool, page: &str) -> Event {
         Type::DataLost => "losses of data",
         Type::CapacityLow => "limits that are nearly reached",
         Type::KeyMakerLeft => "keys of people who have left",
+        Type::ModelRetiring => "retiring models",
         Type::Unset => "events",
     };
     let named = events.iter().filter(|event| !event.key.is_empty()).take(EXAMPLES_MAX);

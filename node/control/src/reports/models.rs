@@ -19,6 +19,7 @@ use octelium_api::{
     control::{EndpointState, ListTargetsRequest, ListTargetsResponse, TargetState},
 };
 use octelium_consensus::question::Question;
+use octelium_llm::model::Tables;
 use prost::Message;
 
 use super::scope::{self, Scope};
@@ -46,16 +47,24 @@ pub(crate) fn targets_of(route: &Route) -> impl Iterator<Item = (&ModelRoute, &T
     models.flat_map(|model| model.targets.iter().map(move |target| (&**model, &**target))).take(ROWS_MAX)
 }
 
+/// The day on which a target's provider retires a model, or nothing.
+pub(super) fn retirement_day(target: &Target, model: &str, tables: Tables<'_>) -> String {
+    target.retirement(model, tables).map(|retirement| retirement.day.to_string()).unwrap_or_default()
+}
+
 /// The targets of a Service, as this node sees them.
 pub(crate) fn states_of(views: &Views, route: &Route) -> impl Iterator<Item = TargetState> {
+    let tables = route.llm.as_ref().and_then(|service| service.prices.tables().ok());
     targets_of(route).map(move |(model, target)| {
         let (health, cooling) = (&target.health, target.health.cooling());
         let (running, waiting) = views.slots.count(slots::pool(&route.uid, &target.config.name));
+        let sent = target.model_for(&model.name);
         TargetState {
             service: route.reference.name.clone(),
             name: model.name.to_string(),
             config: target.config.name.to_string(),
-            model: target.model_for(&model.name).into_owned(),
+            retirement: tables.map(|tables| retirement_day(target, &sent, tables)).unwrap_or_default(),
+            model: sent.into_owned(),
             attempts: health.attempts.load(Relaxed),
             failures: health.failures.load(Relaxed),
             first_content_microseconds: health.measured_first_content().as_micros() as u64,
@@ -168,6 +177,9 @@ fn add(sum: &mut TargetState, node: TargetState) {
     sum.waiting += node.waiting;
     sum.cooling_nodes += node.cooling_nodes;
     sum.cooling_milliseconds = sum.cooling_milliseconds.max(node.cooling_milliseconds);
+    if sum.retirement.is_empty() {
+        sum.retirement = node.retirement;
+    }
     if !node.last_failure.is_empty() {
         sum.last_failure = node.last_failure;
     }

@@ -16,7 +16,7 @@ use prost::Message;
 use tonic::Code;
 
 use super::{
-    models::{find, targets_of},
+    models::{find, retirement_day, targets_of},
     scope::Scope,
 };
 use crate::{Inner, change::rejection::Rejection, resources::price_table::status};
@@ -55,7 +55,8 @@ fn of_cluster(prices: &Prices, wanted: &str) -> Result<Vec<ModelPrice>, Rejectio
         let provider = entry.provider?;
         let host = provider.origin.as_ref().and_then(|origin| origin.strip_prefix("https://"));
         let price = (&table.price(entry)?, table.resolve(entry).source);
-        Some(row(entry.name_at(entry.provider), host.unwrap_or(&provider.name), Some(price), prices))
+        let row = row(entry.name_at(entry.provider), host.unwrap_or(&provider.name), Some(price), prices);
+        Some(ModelPrice { retirement: entry.retirement().unwrap_or_default().to_owned(), ..row })
     });
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by(|one, other| (&one.provider, &one.model).cmp(&(&other.provider, &other.model)));
@@ -89,6 +90,7 @@ fn of_service(route: &Route, wanted: &str) -> Result<Vec<ModelPrice>, Rejection>
                     estimated_row(name, target, prices).unwrap_or_else(|| row(name, &target.config.name, None, prices))
                 }
             };
+            let row = ModelPrice { retirement: retirement_day(target, name, tables), ..row };
             rows.extend(seen.insert(row.encode_to_vec()).then_some(row));
         }
         if rows.len() > ROWS_MAX {

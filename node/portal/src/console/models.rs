@@ -47,6 +47,8 @@ struct Prices {
 struct Target {
     model: String,
     target: String,
+    /// The day on which its provider retires it, or nothing.
+    retirement: String,
     service: String,
     link: String,
     /// The class of its state, and the word for it.
@@ -137,6 +139,7 @@ impl Target {
         Self {
             model: target.name.clone(),
             target: format!("{}/{}", target.config, target.model),
+            retirement: target.retirement.clone(),
             service: words::service(&target.service).to_owned(),
             link: overview::service_link(&target.service),
             state: match target.cooling_nodes {

@@ -112,6 +112,7 @@ impl Checker<'_> {
             model: target.model_for(&asked).into_owned(),
             ..TargetCheck::default()
         };
+        check.warnings.extend(self.retirement_warning(target, &check.model));
         if target.config.is_from_caller {
             check.warnings.push("not checked, since it needs a caller's own credential".to_owned());
             return check;
@@ -145,6 +146,11 @@ impl Checker<'_> {
             check.warnings.push(warning.to_owned());
         }
         check
+    }
+
+    fn retirement_warning(&self, target: &Target, model: &str) -> Option<String> {
+        let tables = self.cx.route.llm.as_ref()?.prices.tables().ok()?;
+        target.retirement(model, tables)?.warning(crate::Now::at(self.cause.started).unix)
     }
 
     fn mode(&self, target: &Target, model: &str) -> Mode {

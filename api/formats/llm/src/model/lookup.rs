@@ -63,6 +63,19 @@ impl<'a> Tables<'a> {
         self.search(site, model, &mut String::new()).1.is_some()
     }
 
+    /// The cluster's table's name for a model, and the [day of its end](Entry::retirement) at this very site.
+    pub fn retirement(self, site: &Site, model: &str) -> Option<(&'a str, &'a str)> {
+        let key = &mut String::new();
+        let of_name = |name: names::Name<'_>| {
+            let mut entries = Vec::new();
+            for_entries(self.cluster, site, name.parts, key, |entry| entries.push(entry));
+            Some(entries).filter(|entries| !entries.is_empty())
+        };
+        // A snapshot that is listed without a day doesn't end with the name that it is a snapshot of.
+        let entries = names::of(model, site).find_map(of_name)?;
+        entries.into_iter().find_map(|entry| Some((entry.name_at(site.provider), entry.retirement()?)))
+    }
+
     /// Looks up a target's `baseModel`. If the site has no price for it, it has that of its maker, or of the provider that it
     /// names, as `groq/NAME` does.
     pub fn describe_base(self, site: &Site, model: &str) -> Description {

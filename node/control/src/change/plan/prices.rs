@@ -1,18 +1,25 @@
 //! Refuses changes that would leave models without the prices that they need, and keeps the choice of a table to those who may load one.
+//! It also warns of models near their end.
 
-use std::collections::HashMap;
+use std::{cell::LazyCell, collections::HashMap};
 
-use octelium_actors::router::models::tables::{self, Prices};
+use octelium_actors::router::models::{
+    retirement,
+    tables::{self, Prices},
+};
 use octelium_api::{Kind, Object, llm, long_form, name, prices};
 use octelium_consensus::SealingKey;
 use octelium_tokens::seal;
 use tonic::Code;
 
-use super::{Plan, Step};
+use super::{Plan, Step, Warnings};
 use crate::change::{
     rejection::Violation,
     rights::{CONTROL, FORBIDDEN},
 };
+
+/// How many Services of one change are compiled again for their retirements. Other changes wait for it.
+const COMPILED_MAX: usize = 500;
 
 impl Plan {
     pub(super) fn check_prices(&mut self, sealing: &SealingKey) {
@@ -35,6 +42,18 @@ impl Plan {
         let message = "you may not change where prices come from: that takes the right to call LoadPrices";
         let violation = Violation::coded(Code::PermissionDenied, format!("{}spec.prices", put.path), message);
         Some(Violation { reason: FORBIDDEN, ..violation })
+    }
+
+    pub(super) fn warn_of_retirements(&self, sealing: &SealingKey, warnings: &mut Warnings) {
+        let prices = LazyCell::new(|| Prices::of_cluster(&self.state, sealing));
+        let services = self.written_documents().filter_map(|put| match &put.object {
+            Object::Service(service) if service.spec.as_ref().is_some_and(llm::is_served) => Some((put.id(), service)),
+            _ => None,
+        });
+        for (id, service) in services.take(COMPILED_MAX) {
+            let found = retirement::warnings(service, prices.tables().unwrap_or_default(), self.now.unix());
+            warnings.entry(id).or_default().extend(found);
+        }
     }
 
     fn unpriced_targets(&self, sealing: &SealingKey) -> Vec<Violation> {

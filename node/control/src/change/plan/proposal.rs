@@ -156,6 +156,7 @@ impl Plan {
         self.warn_of_closed_providers(&mut of_names);
         self.warn_of_passed(&mut of_names);
         self.warn_of_model_names(&mut of_names);
+        self.warn_of_retirements(sealing, &mut of_names);
         self.warn_of_coverage(&mut of_names);
         let switch = self.switch();
         let with_roles = self.sources_of_roles();

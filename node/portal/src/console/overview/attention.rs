@@ -23,12 +23,13 @@ pub const LIST_EVENTS: Method<ListEventsRequest, ListEventsResponse> =
     Method::new("/octelium.control.v1.ControlService/ListEvents");
 
 /// What the events of each type are about.
-pub const TYPES: [(Type, &str); 21] = [
+pub const TYPES: [(Type, &str); 22] = [
     (Type::BudgetWarning, "Budgets near their limit"),
     (Type::BudgetSpent, "Spent budgets"),
     (Type::PriceUnknown, "Unknown prices"),
     (Type::ProviderFailing, "Failing providers"),
     (Type::UpstreamFailing, "Failing Services"),
+    (Type::ModelRetiring, "Retiring models"),
     (Type::KeyExpiring, "Expiring keys"),
     (Type::KeyMakerLeft, "Keys of people who have left"),
     (Type::CertificateExpiring, "Expiring certificates"),

@@ -92,6 +92,13 @@ impl Entry {
         Json::new(&self.text)
     }
 
+    /// The day on which its provider retires it, like `2027-01-20`. An alias has none, since it may move to a newer model.
+    pub fn retirement(&self) -> Option<&str> {
+        let day = self.json().get("deprecation_date").escaped()?;
+        let form = day.iter().map(|byte| if byte.is_ascii_digit() { b'0' } else { *byte });
+        str::from_utf8(day).ok().filter(|_| form.eq(*b"0000-00-00"))
+    }
+
     pub(super) fn corrected(&self) -> Cow<'_, [u8]> {
         let corrected = (self.source != Source::Config).then(|| corrections::apply(&self.key, self.json()));
         corrected.flatten().map_or(Cow::Borrowed(&*self.text), Cow::Owned)
