@@ -13904,7 +13904,7 @@ impl ::prost::Name for Requirement {
 /// only under the listed ones. Each list has at most 100 names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Selector {
-    /// Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end with `*`.
+    /// Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end with `*`.
     #[prost(string, repeated, tag = "1")]
     pub models: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Names of MCP tools as clients see them, such as `mail_send`. A name may end with `*`.

@@ -41,7 +41,7 @@ octeliumctl create provider openai --secret-file openai.key
 octeliumctl create provider anthropic --secret-file anthropic.key
 # Your own server, with US dollars for a million input and output tokens
 octeliumctl create provider local --url http://localhost:8001 --price 0.25/2
-octeliumctl create model fast --target openai/gpt-5-mini --fallback anthropic/claude-haiku-4-5
+octeliumctl create model fast --target openai/gpt-5.4-mini --fallback anthropic/claude-haiku-4-5
 octeliumctl create requirement ask-first --service orders --path /refunds --method POST --approver ops
 octeliumctl create guard no-keys --service ai --model fast --block secrets --redact credit-card
 octeliumctl create ratelimit slow-down --service ai --model fast --rate 10/minute
@@ -85,7 +85,7 @@ octeliumctl set secret github-token --file token.txt
 octeliumctl set config store-api --file openapi.yaml
 octeliumctl set key ci --budget 50/day --expire-in 180d
 # Let a key call another model
-octeliumctl set key ci models+=openai/gpt-5-mini
+octeliumctl set key ci models+=openai/gpt-5.4-mini
 octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true
 octeliumctl unset route /admin --service site rate-limit
 octeliumctl delete route /admin --service site
@@ -132,7 +132,7 @@ octeliumctl get usage --since 7d --by user,model
 octeliumctl get usage --by month,team -o csv
 octeliumctl get usage --by user,operation --service orders
 octeliumctl describe usage --since today --by model
-octeliumctl get prices gpt-5-mini
+octeliumctl get prices gpt-5.4-mini
 octeliumctl describe prices demo --service ai
 octeliumctl update prices prices.json
 octeliumctl update prices --undo

@@ -24,7 +24,7 @@ const FIELDS: [Field; 4] = [
         "target",
         "Served by",
         "PROVIDER/MODEL",
-        "What serves it, such as `openai/gpt-5-mini`. Several share the requests",
+        "What serves it, such as `openai/gpt-5.4-mini`. Several share the requests",
     )
     .of(Type::Target)
     .at("targets")
@@ -195,7 +195,10 @@ fn write_targets(draft: &mut Draft) -> Result<(), Error> {
 fn new_target(draft: &mut Draft, field: &'static str, name: &str) -> Result<Value, Error> {
     let Some((config, model)) = name.split_once('/').filter(|(config, model)| !config.is_empty() && !model.is_empty())
     else {
-        return Err(Error::invalid(field, "expected a provider and its name for the model, such as openai/gpt-5-mini"));
+        return Err(Error::invalid(
+            field,
+            "expected a provider and its name for the model, such as openai/gpt-5.4-mini",
+        ));
     };
     let configs = provider::configs(draft);
     if !configs.iter().any(|known| known == config) {

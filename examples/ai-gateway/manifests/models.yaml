@@ -11,12 +11,12 @@ spec:
       models:
       - name: fast
         targets:
-        - {config: openai, model: gpt-5-mini}
+        - {config: openai, model: gpt-5.4-mini}
         - {config: anthropic, model: claude-haiku-4-5}
       - name: smart
         targets:
-        - {config: anthropic, model: claude-sonnet-4-5}
-        - {config: openai, model: gpt-5}
+        - {config: anthropic, model: claude-sonnet-5}
+        - {config: openai, model: gpt-5.5}
       # Without `targetsOnly`, callers could also ask for any model as `openai/NAME` or `anthropic/NAME`.
       providers:
       - {type: OPENAI, fromSecret: openai-key, targetsOnly: true, estimatePrices: true}

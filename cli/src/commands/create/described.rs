@@ -50,7 +50,7 @@ const HELP: [Help; 16] = [
         noun: "provider",
         about: "Add a provider of language models, with its API key",
         name: "The name of the provider, such as openai, anthropic, gemini or ollama",
-        after: "A missing API key is asked for. Callers ask for NAME/MODEL, or for a name such as gpt-5 that no other provider \
+        after: "A missing API key is asked for. Callers ask for NAME/MODEL, or for a name such as gpt-5.5 that no other provider \
                 has. With any of the --allow flags, only those callers may use the provider. Otherwise the Service's callers may.",
     },
     Help {

@@ -36,7 +36,7 @@ pub fn text(accounts: &[Account], local: Option<&Local>, earlier: &str, level: L
     let mut configs = configs_of_both(DEMO, &format!("http://{}", demo_model::HOST));
     let mut providers = String::new();
     if !accounts.is_empty() {
-        providers += "      # Each serves all its models, under names like openai/gpt-5-mini.\n      providers:\n";
+        providers += "      # Each serves all its models, under names like openai/gpt-5.4-mini.\n      providers:\n";
     }
     for account @ Account { provider, url } in accounts {
         let url = url.as_ref().map(|url| format!(", url: {url:?}")).unwrap_or_default();

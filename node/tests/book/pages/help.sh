@@ -13,7 +13,7 @@ echo 0123456789abcdef0123456789abcdef >/etc/machine-id
 echo http://127.0.0.1:8000/hook >slack.url
 echo '{"groq/new-model": {"input_cost_per_token": 1e-6, "output_cost_per_token": 4e-6}}' >prices.json
 echo '{"mcpServers": {"echo": {"command": "python3", "args": ["/repository/node/tests/mcp/stdio.py"]}}}' >mcp.json
-echo 'model_list: [{model_name: fast, litellm_params: {model: openai/gpt-5-mini}}]' >config.yaml
+echo 'model_list: [{model_name: fast, litellm_params: {model: openai/gpt-5.4-mini}}]' >config.yaml
 cp "$OCTELIUM_HOME/shop.openapi.yaml" openapi.yaml
 cp /repository/api/routes/tests/dumps/ingress-nginx.yaml cluster.yaml
 cat >ingress.yaml <<END
@@ -58,14 +58,14 @@ grep -Eq '^payments +ann .*lea +ai' "$OUTPUT"
 [ "$(octeliumctl get teams -o name)" = payments ]
 
 # after: get models
-expect openai/gpt-5-mini,anthropic/claude-haiku-4-5
+expect openai/gpt-5.4-mini,anthropic/claude-haiku-4-5
 [ "$(octeliumctl get --service ai -o 'jsonpath={.items[*].name}' Model/fast)" = fast ]
 
 # after: describe provider
 expect https://api.openai.com
 
 # after: get prices
-octeliumctl price get gpt-5-mini | diff - "$OUTPUT"
+octeliumctl price get gpt-5.4-mini | diff - "$OUTPUT"
 
 # before: get cache
 octeliumctl set service orders spec.config.http.plugins+='{name: all, condition: {matchAny: true}, cache: {ttl: 1h}}'

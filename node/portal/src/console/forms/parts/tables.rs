@@ -251,7 +251,7 @@ impl Rows<'_> {
     }
 }
 
-/// Such as `openai/gpt-5-mini, then anthropic/claude-haiku-4-5`.
+/// Such as `openai/gpt-5.4-mini, then anthropic/claude-haiku-4-5`.
 fn targets(model: &ModelRoute) -> String {
     let is_ordered = matches!(model.choose(), Choose::Unset | Choose::Order);
     let mut targets: Vec<_> = model.targets.iter().collect();
