@@ -1039,7 +1039,7 @@ spec:
                                   type: array
                                 models:
                                   description: >-
-                                    Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                    Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                     with `*`.
                                   items:
                                     type: string
@@ -1190,7 +1190,7 @@ spec:
                                   type: array
                                 models:
                                   description: >-
-                                    Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                    Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                     with `*`.
                                   items:
                                     type: string
@@ -1331,7 +1331,7 @@ spec:
                                   type: array
                                 models:
                                   description: >-
-                                    Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                    Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                     with `*`.
                                   items:
                                     type: string
@@ -1500,7 +1500,7 @@ spec:
                                             type: array
                                           models:
                                             description: >-
-                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                               with `*`.
                                             items:
                                               type: string
@@ -1759,7 +1759,7 @@ spec:
                                             type: array
                                           models:
                                             description: >-
-                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                               with `*`.
                                             items:
                                               type: string
@@ -1885,6 +1885,21 @@ spec:
                 description: "How many rows of usage a month may have before further models and end users become `(other)`. The other limits of usage follow it. From 300000 to 100000000. Default: 2000000. Since level 22."
                 nullable: true
                 type: integer
+              prices:
+                description: >-
+                  Keeps the prices of models current. Changing it takes the right to call
+                  `LoadPrices`. Since level 29.
+                nullable: true
+                properties:
+                  url:
+                    description: >-
+                      A table in the format of LiteLLM's `model_prices_and_context_window.json`,
+                      which the leader loads daily. It needs https, except on loopback. Whoever may read
+                      the ClusterConfig sees it, but events and logs show only its host.
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
               session:
                 description: How Sessions begin, where their User doesn't say.
                 nullable: true

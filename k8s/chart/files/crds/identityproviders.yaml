@@ -140,7 +140,7 @@ spec:
                               type: array
                             models:
                               description: >-
-                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                 with `*`.
                               items:
                                 type: string
@@ -263,7 +263,7 @@ spec:
                         type: array
                       models:
                         description: >-
-                          Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                          Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                           with `*`.
                         items:
                           type: string
@@ -436,7 +436,7 @@ spec:
                               type: array
                             models:
                               description: >-
-                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                 with `*`.
                               items:
                                 type: string
@@ -716,7 +716,7 @@ spec:
                               type: array
                             models:
                               description: >-
-                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                 with `*`.
                               items:
                                 type: string
@@ -931,7 +931,7 @@ spec:
                               type: array
                             models:
                               description: >-
-                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                 with `*`.
                               items:
                                 type: string

@@ -63,6 +63,10 @@ spec:
                   - DATA_LOST
                   - CAPACITY_LOW
                   - SELECTOR_UNMATCHED
+                  - PRICE_UNKNOWN
+                  - PRICES_OUTDATED
+                  - PRICES_HELD
+                  - MODEL_RETIRING
                   type: string
                 nullable: true
                 type: array

@@ -244,7 +244,7 @@ spec:
                               type: array
                             models:
                               description: >-
-                                Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                 with `*`.
                               items:
                                 type: string

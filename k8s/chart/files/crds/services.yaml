@@ -274,7 +274,7 @@ spec:
                                             type: array
                                           models:
                                             description: >-
-                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                               with `*`.
                                             items:
                                               type: string
@@ -533,7 +533,7 @@ spec:
                                             type: array
                                           models:
                                             description: >-
-                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                               with `*`.
                                             items:
                                               type: string
@@ -1608,7 +1608,7 @@ spec:
                                       type: array
                                     models:
                                       description: >-
-                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                         with `*`.
                                       items:
                                         type: string
@@ -2486,6 +2486,10 @@ spec:
                           Providers don't get it. `spec.config` only. Since level 7.
                         nullable: true
                         type: string
+                      estimatePrices:
+                        description: "Models without a price are charged at an estimate. Providers and targets inherit it. Default: Budgets in dollars refuse them. Since level 29."
+                        nullable: true
+                        type: boolean
                       exportContent:
                         description: "Puts prompts and answers, as guards left them, into the spans' `gen_ai.input.messages` and `gen_ai.output.messages`. All receivers of traces get them. `spec.config` only. Default: false. Since level 15."
                         nullable: true
@@ -2926,7 +2930,7 @@ spec:
                                             type: array
                                           models:
                                             description: >-
-                                              Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                              Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                               with `*`.
                                             items:
                                               type: string
@@ -3030,11 +3034,11 @@ spec:
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       cacheRead:
-                                        description: "For a million tokens that are read from the provider's cache. Default: as `input`."
+                                        description: "For a million tokens that are read from the provider's cache. Default: `input` in the proportion of the model's listed price, or of its family's."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       cacheWrite:
-                                        description: "For a million tokens that are written to it. Default: as `input`."
+                                        description: "For a million tokens that are written to it. Default: likewise."
                                         nullable: true
                                         x-kubernetes-preserve-unknown-fields: true
                                       characters:
@@ -3137,6 +3141,22 @@ spec:
                         description: "Refuses providers' own IDs and encrypted content, which any User could otherwise send. `spec.config` only. Default: false. Since level 8."
                         nullable: true
                         type: boolean
+                      passBetas:
+                        description: >-
+                          Betas that the catalog lacks, and that this configuration's upstream gets, as
+                          for a provider. Since level 29.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
+                      passRoutes:
+                        description: >-
+                          Routes that the gateway doesn't know, and passes to this configuration's
+                          upstream, as for a provider. Since level 29.
+                        items:
+                          type: string
+                        nullable: true
+                        type: array
                       passThrough:
                         description: "Further routes that are served. `spec.config` only. Default: none."
                         items:
@@ -3285,7 +3305,7 @@ spec:
                                       type: array
                                     models:
                                       description: >-
-                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                         with `*`.
                                       items:
                                         type: string
@@ -4623,6 +4643,10 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
+                            estimatePrices:
+                              description: "Its models without a price are charged at an estimate. Default: Budgets in dollars refuse them. Since level 29."
+                              nullable: true
+                              type: boolean
                             forwardHeaders:
                               description: "The callers' headers that it gets beside the protocol's own: names, or beginnings with a `*` after them. At most 64. Default: `llm.forwardHeaders`, or else none. Since level 8."
                               items:
@@ -4647,6 +4671,21 @@ spec:
                               description: >-
                                 It gets nothing from a caller who has one of these marks. At most 32. Since
                                 level 27.
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            passBetas:
+                              description: "For BEDROCK and VERTEX: values of `anthropic-beta` that it gets although the catalog lacks them. They are left out for callers whose controls couldn't see into them. At most 32. Since level 29."
+                              items:
+                                type: string
+                              nullable: true
+                              type: array
+                            passRoutes:
+                              description: >-
+                                Routes that the gateway doesn't know, and passes to it untranslated, such as
+                                `POST /v1/alpha/search`. A `*` stands for an ID. They are closed to callers whose
+                                controls couldn't see into them. At most 32. Since level 29.
                               items:
                                 type: string
                               nullable: true
@@ -5325,7 +5364,7 @@ spec:
                                       type: array
                                     models:
                                       description: >-
-                                        Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                        Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                         with `*`.
                                       items:
                                         type: string
@@ -7014,7 +7053,7 @@ spec:
                                   type: array
                                 models:
                                   description: >-
-                                    Names that callers ask for, such as `big` or `openai/gpt-5`. A name may end
+                                    Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end
                                     with `*`.
                                   items:
                                     type: string
