@@ -65,7 +65,7 @@ expect openai/gpt-5.4-mini,anthropic/claude-haiku-4-5
 expect https://api.openai.com
 
 # after: get prices
-octeliumctl price get gpt-5.4-mini | diff - "$OUTPUT"
+octeliumctl price get gpt-5.4-mini 2>&1 | diff - "$OUTPUT"
 
 # before: get cache
 octeliumctl set service orders spec.config.http.plugins+='{name: all, condition: {matchAny: true}, cache: {ttl: 1h}}'
