@@ -75,7 +75,7 @@ def retired(models: dict[str, Json]) -> Iterator[Name]:
     horizon = str(date.today() + NOTICE)
     some((key for key, entry in models.items() if "deprecation_date" in entry), "dates of retirement")
     for file in sorted(file for pattern in EXAMPLES for file in ROOT.glob(pattern) if file.is_file() and file.name not in HISTORY):
-        for word in set(re.findall(r"[\w@][\w./:@-]*\w", file.read_text(errors="replace"))):
+        for word in set(re.findall(r"[\w@][\w./:@-]*[\w*]", file.read_text(errors="replace"))):
             # The table has some providers' models without a prefix.
             entry = models.get(word) or models.get(re.sub(r"^(openai|anthropic|bedrock|vertex)/", "", word)) or {}
             if (end := entry.get("deprecation_date", "9999")) <= horizon:
