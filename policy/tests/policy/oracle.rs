@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use octelium_policy::{Budget, Context, Expression, Value};
-use proptest::prelude::*;
+use proptest::{prelude::*, test_runner::RngSeed};
 
 /// What the two engines may answer: they name errors differently.
 #[derive(Debug, PartialEq)]
@@ -124,7 +124,7 @@ fn expression() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 1500, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn both_engines_answer_the_same(text in expression()) {
