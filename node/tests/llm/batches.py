@@ -114,7 +114,7 @@ class Batches(unittest.TestCase):
         os.environ.update(OPENAI_BASE_URL=SETUP["manual"]["url"] + "/v1", OPENAI_API_KEY=SETUP["manual"]["key"])
         with contextlib.redirect_stdout(io.StringIO()) as output:
             exec(page.split("```python\n")[1].split("```")[0], {})
-        self.assertEqual(json.loads(output.getvalue())["response"]["body"]["model"], "gpt-5-mini")
+        self.assertEqual(json.loads(output.getvalue())["response"]["body"]["model"], "gpt-5.4-mini")
 
 
 if __name__ == "__main__":
