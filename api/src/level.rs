@@ -69,8 +69,10 @@ impl Level {
     pub const ESTIMATES: Self = Self(29);
     /// The setting and the figures of providers' prompt caches, and an exception to one person's total.
     pub const CACHING: Self = Self(30);
+    /// People's own views, teams whose owners manage their members, and the roles for people and money.
+    pub const SELF_SERVICE: Self = Self(31);
     /// This program's level.
-    pub const CURRENT: Self = Self::CACHING;
+    pub const CURRENT: Self = Self::SELF_SERVICE;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

@@ -35,6 +35,7 @@ const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] =
     Some(include_str!("upgrade/metering.yaml")),
     Some(include_str!("upgrade/estimates.yaml")),
     Some(include_str!("upgrade/caching.yaml")),
+    Some(include_str!("upgrade/self_service.yaml")),
 ];
 
 /// What an upgrade can begin with.
