@@ -1,7 +1,8 @@
 # Required. A Service `api` answers at api.<domain>. It can't be changed after the first start.
 domain: ""
 
-# The edition of a new cluster. Choose 2, in which a limit only limits. An existing cluster keeps its own. Default: 1.
+# The edition of a new cluster. Choose 2, which the manual describes; 1 keeps the laxer rules and keys of 0.5.0.
+# An existing cluster keeps its own. Default: 1.
 edition: null
 
 image:

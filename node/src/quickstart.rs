@@ -88,7 +88,8 @@ pub struct Options {
     /// Number of nodes, all in this process and on consecutive ports. Nodes from an earlier start are always started
     #[arg(long, env = "OCTELIUM_NODE_QUICKSTART_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     pub nodes: u16,
-    /// Edition of a new cluster. Choose 2, in which a limit only limits. Existing data keeps its own [default: 1]
+    /// Edition of a new cluster. Choose 2, which the manual describes; 1 keeps the laxer rules and keys of 0.5.0.
+    /// Existing data keeps its own [default: 1]
     #[arg(long, env = "OCTELIUM_NODE_EDITION", value_name = "1|2")]
     pub edition: Option<u32>,
     /// Directory for all data

@@ -35,7 +35,8 @@ pub struct Settings {
     /// Domain of the cluster. Services are served at `<service>.<domain>`
     #[arg(long, env = "OCTELIUM_NODE_DOMAIN")]
     pub domain: Option<String>,
-    /// Edition of a new cluster. Choose 2, in which a limit only limits. An existing cluster keeps its own [default: 1]
+    /// Edition of a new cluster. Choose 2, which the manual describes; 1 keeps the laxer rules and keys of 0.5.0. An
+    /// existing cluster keeps its own [default: 1]
     #[arg(long, env = "OCTELIUM_NODE_EDITION", value_name = "1|2")]
     pub edition: Option<u32>,
     /// Directory for the log, snapshots and the sealing key

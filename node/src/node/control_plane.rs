@@ -84,8 +84,8 @@ pub(crate) async fn start(
         Control::new(replica.clone(), views.clone(), sealing.clone(), &config.domain, &config.public_url, hooks);
     let authority = certificates::authority::generate(&config.domain, config.ca_constraint)?;
     let root_token = control.bootstrap(config.edition.unwrap_or_default(), authority).await?;
-    warn_of_other_edition(config, &control);
     let is_new_cluster = root_token.is_some();
+    report_edition(config, &control, is_new_cluster);
     let has_joined = entering.as_ref().is_some_and(ClusterStart::has_joined);
     let membership = match entering.take() {
         Some(entering) => Some(Arc::new(entering.complete(server.take(), replica, &control, sealing.clone()).await?)),
@@ -189,12 +189,17 @@ pub(crate) async fn start(
     })
 }
 
-fn warn_of_other_edition(config: &Config, control: &Control) {
+fn report_edition(config: &Config, control: &Control, is_new_cluster: bool) {
     let stored = octelium_actors::login::edition(&control.watch().borrow());
     if let Some(wanted) = config.edition.filter(|wanted| *wanted != stored) {
         let advice = if wanted.follows(stored) { "; `octeliumctl check edition` shows how to switch" } else { "" };
         tracing::warn!(
             "the cluster stays in edition {stored}: the setting `edition: {wanted}` is only for a new one{advice}"
+        );
+    } else if is_new_cluster && config.edition.is_none() {
+        tracing::warn!(
+            "no edition was set, so the new cluster is in edition {stored}, where an administrator's key can delete its \
+             own Budget; the manual describes edition 2, so run `octeliumctl set clusterconfig spec.edition=2`"
         );
     }
 }

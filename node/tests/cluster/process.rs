@@ -271,6 +271,7 @@ async fn signals_stop_it_in_order() {
         assert_eq!(exit.code, Some(0), "{}", exit.errors);
         assert!(exit.errors.contains("stopped"), "{}", exit.errors);
         assert_eq!(exit.errors.contains("WARN made a new cluster of"), is_new, "{}", exit.errors);
+        assert_eq!(exit.errors.contains("WARN no edition was set"), is_new, "{}", exit.errors);
     }
 }
 

@@ -126,6 +126,7 @@ fn each_pass_over_the_rules_considers_the_ancestors_of_a_task() {
          node/control/src/change/rights/accidental.rs: implicit_grant
          node/control/src/change/rights/keys.rs: escaped escaped_later
          node/control/src/change/rights/owners.rs: denial
+         node/control/src/change/rights/powers.rs: add_rules trace
          node/control/src/change/rights/roles.rs: if_permitted
          node/control/src/explain/review/compare/likeness.rs: sift matching_rules
          node/control/src/explain/why/case.rs: by_rules deciding_ancestor
@@ -259,7 +260,7 @@ fn the_messages_of_log_lines_quote_no_resources_or_requests() {
          node/src/cluster/bootstrap.rs: permit
          node/src/listener/throttled_warning.rs: note flush
          node/src/main.rs: run
-         node/src/node/control_plane.rs: warn_of_other_edition
+         node/src/node/control_plane.rs: report_edition
          node/src/node/quorum.rs: watch
          node/src/pod.rs: wait_for
          node/src/pod/watch.rs: watch
