@@ -282,6 +282,8 @@ spec:
           value: "example.com"
         - name: OCTELIUM_NODE_DRAIN_TIMEOUT
           value: "30s"
+        - name: OCTELIUM_NODE_EDITION
+          value: "2"
         - name: OCTELIUM_NODE_KUBERNETES_CONTAINERS
           value: "true"
         - name: OCTELIUM_NODE_KUBERNETES_POD

@@ -26,6 +26,13 @@ protect_settings() {
     chmod 750 /etc/octelium
 }
 
+# The packaged file doesn't have it, since dpkg would stop every upgrade to ask about the changed file. Settings and data that were there
+# before the package keep their meaning.
+set_edition() {
+    [ ! -e /var/lib/octelium/sealing.key ] && grep -qs '^#domain:' /etc/octelium/node.yaml || return 0
+    grep -q '^edition:' /etc/octelium/node.yaml || sed -i 's/^#edition:/edition:/' /etc/octelium/node.yaml
+}
+
 systemd_runs() {
     [ -d /run/systemd/system ]
 }
@@ -52,7 +59,7 @@ print_first_steps() {
     fi
     cat <<END
 Octelium is installed, but not started. To start it:
-  1. Set "domain" and "edition: 2" in /etc/octelium/node.yaml. The first start creates a cluster, whose domain can't be changed.
+  1. Set "domain" in /etc/octelium/node.yaml. The first start creates a cluster, whose domain can't be changed.
   2. Run: systemctl enable --now octelium
 END
 }

@@ -27,7 +27,7 @@ def template(*arguments):
 
 
 def manifests():
-    return MANIFESTS_HEAD + re.sub(r"^(# Source: .*)?\n", "", template(NO_CRDS), flags=re.MULTILINE)
+    return MANIFESTS_HEAD + re.sub(r"^(# Source: .*)?\n", "", template(NO_CRDS, "--set=edition=2"), flags=re.MULTILINE)
 
 
 def the_chart_passes_lint():
