@@ -24,6 +24,7 @@ const ASSETS: [(&str, &str, &str); 7] = [
         "text/css; charset=utf-8",
         concat!(
             include_str!("../assets/console.css"),
+            include_str!("../assets/plot.css"),
             include_str!("../assets/charts.css"),
             include_str!("../assets/editor.css"),
             include_str!("../assets/forms.css"),
@@ -36,7 +37,11 @@ const ASSETS: [(&str, &str, &str); 7] = [
     (
         "/assets/console.js",
         "text/javascript; charset=utf-8",
-        concat!(include_str!("../assets/console.js"), include_str!("../assets/picker.js")),
+        concat!(
+            include_str!("../assets/times.js"),
+            include_str!("../assets/console.js"),
+            include_str!("../assets/picker.js")
+        ),
     ),
     // By this name, its requests stay out of the traffic that the console shows.
     ("/assets/console.svg", "image/svg+xml", include_str!("../assets/icon.svg")),

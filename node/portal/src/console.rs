@@ -10,7 +10,6 @@ mod budgets;
 pub(crate) mod call;
 mod capacity;
 mod changes;
-mod chart;
 mod check_service;
 mod cluster;
 mod days;
@@ -54,7 +53,7 @@ use self::{
     form::Form,
     frame::{Note, Surroundings},
 };
-use crate::{Response, page::url};
+use crate::{Response, chart, page::url};
 
 type Outcome = Result<Response, Failure>;
 

@@ -6,9 +6,11 @@
 #![allow(missing_docs, reason = "a part of the node, in which a comment must say more than the name")]
 
 mod assets;
+mod chart;
 pub mod console;
 mod flow;
 pub mod gateway;
+mod month;
 mod page;
 mod pages;
 mod records;

@@ -24,15 +24,17 @@ use super::{
     models::budgets::{self, LIST_RATE_LIMITS},
     people::rows::Row,
     spending::{
-        SUMMARIZE_USAGE,
-        charts::{self, Breakdown, Measure, Steps},
+        SUMMARIZE_USAGE, charts,
         columns::{self, MODEL},
-        month::{self, Month},
     },
     text::State,
     url,
 };
-use crate::words;
+use crate::{
+    chart::usage::{Breakdown, Measure, Steps},
+    month::{self, Month},
+    words,
+};
 
 /// Of each list. A link leads to the rest.
 const ITEMS_MAX: u32 = 10;
@@ -180,7 +182,8 @@ impl History {
         };
         let (rows, all) = (rows_of(now), found.total.clone().unwrap_or_default());
         let [total, previous] = [&rows, &rows_of(now.before(1))].map(octelium_api::usage::sum);
-        let history = Breakdown { rows: &found.rows, column: Some(MODEL), steps, measure: Measure::of(&all) };
+        let label = &|name: &str| MODEL.label(name);
+        let history = Breakdown { rows: &found.rows, label, steps, measure: Measure::of(&all) };
         let beside = format!("in {}", now.before(1).short_name());
         let of_models =
             Vec::from_iter(rows.into_iter().filter(|row| row.names.get(1).is_some_and(|it| !it.is_empty())));

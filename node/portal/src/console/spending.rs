@@ -2,7 +2,6 @@
 
 pub mod charts;
 pub mod columns;
-pub mod month;
 
 use askama::Template;
 use octelium_api::{
@@ -13,11 +12,7 @@ use octelium_api::{
 };
 use tonic::Code;
 
-use self::{
-    charts::{Breakdown, Measure, NAMES_MAX, Steps},
-    columns::{Column, MODEL},
-    month::Month,
-};
+use self::columns::{Column, MODEL};
 use super::{
     Console, Outcome,
     api::{self, Failure, Method},
@@ -26,7 +21,11 @@ use super::{
     overview::Choice,
     url,
 };
-use crate::{page, words};
+use crate::{
+    chart::usage::{Breakdown, Measure, NAMES_MAX, Steps},
+    month::{self, Month},
+    page, words,
+};
 
 pub const SUMMARIZE_USAGE: Method<SummarizeUsageRequest, SummarizeUsageResponse> =
     Method::new("/octelium.control.v1.ControlService/SummarizeUsage");
@@ -175,7 +174,8 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     let total = found.total.clone().unwrap_or_default();
     let plot = days.filter(|_| total.requests > 0).map(|(rows, column)| {
         let steps = &Steps::days(&month.days());
-        let breakdown = Breakdown { rows: &rows, column, steps, measure: Measure::of(&total) };
+        let label = &|name: &str| column.map_or_else(|| "All".to_owned(), |column| column.label(name));
+        let breakdown = Breakdown { rows: &rows, label, steps, measure: Measure::of(&total) };
         (breakdown.title(), breakdown.plot())
     });
     found.warnings.iter().for_each(|warning| console.warn(format!("Usage: {warning}.")));

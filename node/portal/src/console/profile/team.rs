@@ -23,10 +23,11 @@ use crate::{
         lists::{self, Pager, Search},
         models::budgets::{self, Budget, LIST_RATE_LIMITS},
         people::{Confirm, rows::Row},
-        spending::{SUMMARIZE_USAGE, month::Month},
+        spending::SUMMARIZE_USAGE,
         text::{State, cut, state},
         url,
     },
+    month::Month,
     words::Dollars,
 };
 

@@ -3,12 +3,11 @@
 use octelium_api::control::SummarizeUsageRequest;
 
 use crate::{
+    chart::usage::OTHER,
     console::{Console, entrance::QUERY_BYTES_MAX, text::cut, url},
     words,
 };
 
-/// Stands for the names that usage doesn't keep, or that a chart leaves out.
-pub const OTHER: &str = "(other)";
 const NAME_BYTES_MAX: usize = 140;
 
 /// A column of usage.

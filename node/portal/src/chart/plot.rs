@@ -51,7 +51,7 @@ impl Unit {
 
 pub struct Series {
     pub name: String,
-    /// A class of `charts.css`, without `k-`.
+    /// A class of `plot.css`, without `k-`.
     pub color: &'static str,
     /// For the legend.
     pub total: String,
@@ -72,7 +72,7 @@ pub struct Plot<'a> {
 }
 
 #[derive(Template)]
-#[template(path = "console/plot.html", whitespace = "suppress")]
+#[template(path = "plot.html", whitespace = "suppress")]
 struct Drawing<'a> {
     class: &'static str,
     description: String,

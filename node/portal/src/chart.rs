@@ -1,8 +1,9 @@
-//! Charts as SVG, and numbers that are short enough for them. Colors come from classes in `charts.css`: the CSP forbids inline styles.
+//! Charts as SVG, and numbers that are short enough for them. Colors come from classes in `plot.css`: the CSP forbids inline styles.
 
 mod plot;
 mod scale;
 mod time_axis;
+pub mod usage;
 
 use std::fmt::{self, Write};
 
@@ -142,7 +143,7 @@ pub fn meter(used: u64, limit: u64, label: &str) -> Html {
     bar(used, limit, color, label)
 }
 
-/// A part of a whole, in one of the colors of `charts.css`.
+/// A part of a whole, in one of the colors of `plot.css`.
 pub fn bar(part: u64, whole: u64, color: &str, label: &str) -> Html {
     let width = if part == 0 { 0.0 } else { share(part, whole).clamp(1.0, 100.0) };
     Html::of(&Bar { color, label, share: percent(part, whole), width: format!("{width:.1}") })

@@ -1,4 +1,4 @@
-//! The labels of an axis of time, from five minutes to 13 months, in UTC. `console.js` shows times of day in the browser's zone.
+//! The labels of an axis of time, from five minutes to 13 months, in UTC. `times.js` shows times of day in the browser's zone.
 
 use chrono::{DateTime, Datelike, Utc};
 
