@@ -7371,6 +7371,9 @@ pub struct AccessLogFilter {
     /// Only the requests of the keys and other Credentials that have had this name, and of their tasks.
     #[prost(string, tag = "19")]
     pub key: ::prost::alloc::string::String,
+    /// Only the requests that were made for the team with this name, as those that it pays for are, and the requests to its Services.
+    #[prost(string, tag = "20")]
+    pub team: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `AccessLogFilter`.
 pub mod access_log_filter {
