@@ -2,6 +2,7 @@
 //!
 //! A log-in that has only begun is stored nowhere. Its state travels sealed, and is spent in the change that makes the Session.
 
+mod address;
 mod approval;
 mod back_channel;
 mod browser;
@@ -28,6 +29,7 @@ mod record;
 mod refusal;
 mod rounds;
 mod rules;
+pub mod snippets;
 mod spent;
 mod subject_tokens;
 mod terms;
@@ -43,6 +45,7 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 pub use self::{
+    address::Address,
     approval::Callback,
     browser::{Browser, LoggedIn},
     budgets::{Allowance, Entitlements, Sharers},

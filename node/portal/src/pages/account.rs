@@ -7,14 +7,9 @@ use octelium_api::{
     control,
     core::{Credential, Session, service::spec::Mode, session::status::authentication::info::Aal},
 };
-use octelium_control::login::Entitlements;
+use octelium_control::login::{Address, Entitlements};
 
-use super::{
-    apis, budgets,
-    paging::Paging,
-    service::{self, address::Address},
-    terms,
-};
+use super::{apis, budgets, paging::Paging, service, terms};
 use crate::{
     Outcome,
     flow::Flow,

@@ -1,17 +1,16 @@
 //! The page that gets a developer started with one Service: its URLs, a key, snippets, and the models or tools that they may use.
 
-pub mod address;
-mod snippets;
-
 use askama::Template;
 use http::{HeaderValue, StatusCode, header};
 use octelium_actors::router::Access;
 use octelium_api::name;
-use octelium_control::login::{Model, ModelMode, Reason, Refusal};
+use octelium_control::login::{
+    Address, Model, ModelMode, Reason, Refusal,
+    snippets::{self, Snippet},
+};
 use octelium_openapi::visible;
 use serde_json::Value;
 
-use self::{address::Address, snippets::Snippet};
 use super::{
     apis::{self, line},
     paging::Paging,

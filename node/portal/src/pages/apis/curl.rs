@@ -2,6 +2,7 @@
 //! run a command, name a file or hide from view.
 
 use http::{Method, header};
+use octelium_control::login::snippets::quoted;
 use octelium_mcp::canonical::pretty;
 use octelium_openapi::{Outgoing, visible};
 
@@ -67,19 +68,6 @@ fn plain(bytes: &[u8]) -> Option<&str> {
 
 fn word(bytes: &[u8]) -> String {
     plain(bytes).map_or_else(|| format!("\"$({})\"", printf(bytes)), quoted)
-}
-
-/// One word, for a text without invisible characters.
-pub fn quoted(text: &str) -> String {
-    let (mut word, mut signs) = (String::from("'"), text.chars().peekable());
-    while let Some(sign) = signs.next() {
-        match (sign, signs.peek()) {
-            // To fish, such a backslash would be an escape even within quotes.
-            ('\'', _) | ('\\', None | Some('\\' | '\'')) => word.extend(['\'', '\\', sign, '\'']),
-            _ => word.push(sign),
-        }
-    }
-    word + "'"
 }
 
 /// A command that prints the bytes.

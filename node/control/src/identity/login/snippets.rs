@@ -5,14 +5,12 @@
 
 use octelium_actors::router::{Access, Route};
 use octelium_api::core::service::spec::Mode;
-use octelium_control::login::{Model, ModelMode, Protocol};
 use octelium_mcp::{Version, meta};
 use octelium_openapi::visible;
 use serde_json::{Value, json};
 use url::form_urlencoded::byte_serialize;
 
-use super::address::Address;
-use crate::{pages::apis::curl::quoted, words};
+use super::{Address, Model, ModelMode, Protocol};
 
 const BEARER: &str = "Authorization: Bearer";
 
@@ -27,6 +25,19 @@ pub struct Snippet {
 /// Whether a page shows the name as it is, so that what is copied is what was read.
 pub fn can_name(model: &str) -> bool {
     !model.contains(['\n', '\t']) && visible(model) == model
+}
+
+/// One word of a shell, for a text without invisible characters.
+pub fn quoted(text: &str) -> String {
+    let (mut word, mut signs) = (String::from("'"), text.chars().peekable());
+    while let Some(sign) = signs.next() {
+        match (sign, signs.peek()) {
+            // To fish, such a backslash would be an escape even within quotes.
+            ('\'', _) | ('\\', None | Some('\\' | '\'')) => word.extend(['\'', '\\', sign, '\'']),
+            _ => word.push(sign),
+        }
+    }
+    word + "'"
 }
 
 /// A string of JSON, which Python, JavaScript and TOML read alike.
@@ -225,7 +236,8 @@ print("".join(block.text for block in answer.content if block.type == "text"))"#
     }
 
     fn mcp_clients(&self, url: &str) -> Vec<Snippet> {
-        let name = words::service(&self.route.reference.name).replace('.', "-");
+        let service = &self.route.reference.name;
+        let name = service.strip_suffix(".default").unwrap_or(service).replace('.', "-");
         let mut server = json!({ "type": "http", "url": url });
         let (mut option, mut headers) = (String::new(), "");
         if self.has_key {

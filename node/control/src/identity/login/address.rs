@@ -2,8 +2,9 @@
 
 use octelium_actors::router::Route;
 use octelium_api::a2a;
-use octelium_control::login::{Logins, Protocol};
 use url::Url;
+
+use super::{Logins, Protocol};
 
 pub struct Address {
     pub host: String,
