@@ -35,6 +35,11 @@ pub fn has_explicit_administrators(state: &State) -> bool {
     authorization.is_some_and(|block| block.explicit_administrators) || edition(state).has_explicit_administrators()
 }
 
+/// Whether people and keys see what is their own without a Policy or a role.
+pub fn has_own_views(state: &State) -> bool {
+    settings(state).and_then(|settings| settings.authorization.as_ref()).is_none_or(|block| !block.disable_own_views)
+}
+
 /// Whether people can log in with a passkey alone.
 pub fn has_passkey_login(state: &State) -> bool {
     settings(state).and_then(|spec| spec.authenticator.as_ref()).is_some_and(|block| block.enable_passkey_login)

@@ -18351,6 +18351,10 @@ pub mod cluster_config {
             /// Only ALLOW rules that name the control API let anybody administer. Default: false. Since level 14.
             #[prost(bool, tag = "10000")]
             pub explicit_administrators: bool,
+            /// Keeps people and keys from seeing their own usage, calls and limits without a Policy or a role, at the API and in the portal.
+            /// Default: false. Since level 31.
+            #[prost(bool, tag = "10001")]
+            pub disable_own_views: bool,
         }
         impl ::prost::Name for Authorization {
             const NAME: &'static str = "Authorization";

@@ -521,6 +521,7 @@ impl ::prost::Name for Offboarding {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExplainDecisionRequest {
     /// The gateway's ID, as in `X-Octelium-Request-Id`, or the one that an upstream or a trusted proxy gave the request.
+    /// Default: the caller's own last request to a Service that was denied or has failed.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
 }
@@ -5766,6 +5767,9 @@ pub struct SummarizeUsageRequest {
     /// Also returns `targets`. It needs `service`, `model` and `provider` in `by`.
     #[prost(bool, tag = "22")]
     pub with_targets: bool,
+    /// Whose usage is added up.
+    #[prost(enumeration = "Whose", tag = "23")]
+    pub whose: i32,
 }
 impl ::prost::Name for SummarizeUsageRequest {
     const NAME: &'static str = "SummarizeUsageRequest";
@@ -5797,9 +5801,12 @@ pub struct SummarizeUsageResponse {
     /// With `withTargets`: one for each Service, model and provider in the rows, apart from metered requests. At most 50,000.
     #[prost(message, repeated, tag = "6")]
     pub targets: ::prost::alloc::vec::Vec<UsageTarget>,
-    /// Whether the rows may lack some of the cluster's usage, because a node didn't answer or the caller sees only teams.
+    /// Whether the rows may lack some of the cluster's usage, because a node didn't answer or the caller sees only a part.
     #[prost(bool, tag = "7")]
     pub is_incomplete: bool,
+    /// Whether it has only the caller's own usage.
+    #[prost(bool, tag = "8")]
+    pub is_own: bool,
 }
 impl ::prost::Name for SummarizeUsageResponse {
     const NAME: &'static str = "SummarizeUsageResponse";
@@ -7371,6 +7378,9 @@ pub struct AccessLogFilter {
     /// Only the requests of the keys and other Credentials that have had this name, and of their tasks.
     #[prost(string, tag = "19")]
     pub key: ::prost::alloc::string::String,
+    /// Whose records match. The caller's own alone can only be read with `limit`, and never by `content`.
+    #[prost(enumeration = "Whose", tag = "21")]
+    pub whose: i32,
     /// Only the requests that were made for the team with this name, as those that it pays for are, and the requests to its Services.
     #[prost(string, tag = "20")]
     pub team: ::prost::alloc::string::String,
@@ -7484,6 +7494,9 @@ pub struct ReadAccessLogResponse {
     /// With `limit`: the end of that period. Absent if the node is too old to search.
     #[prost(message, optional, tag = "6")]
     pub until: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether only the caller's own records were searched. There are no `pages` then: to follow new records, search again.
+    #[prost(bool, tag = "7")]
+    pub is_own: bool,
 }
 impl ::prost::Name for ReadAccessLogResponse {
     const NAME: &'static str = "ReadAccessLogResponse";
@@ -7757,6 +7770,55 @@ pub struct ListPermissionsResponse {
     /// One for each question.
     #[prost(message, repeated, tag = "1")]
     pub permissions: ::prost::alloc::vec::Vec<Permission>,
+    /// That of the Session that is asked about.
+    #[prost(enumeration = "list_permissions_response::OwnView", tag = "2")]
+    pub own_view: i32,
+}
+/// Nested message and enum types in `ListPermissionsResponse`.
+pub mod list_permissions_response {
+    /// Whose usage and limits a caller sees without a Policy or a role.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum OwnView {
+        /// Nobody's.
+        None = 0,
+        /// All of its User's.
+        User = 1,
+        /// Only its Credential's.
+        Key = 2,
+    }
+    impl OwnView {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::None => "NONE",
+                Self::User => "USER",
+                Self::Key => "KEY",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NONE" => Some(Self::None),
+                "USER" => Some(Self::User),
+                "KEY" => Some(Self::Key),
+                _ => None,
+            }
+        }
+    }
 }
 impl ::prost::Name for ListPermissionsResponse {
     const NAME: &'static str = "ListPermissionsResponse";
@@ -8039,6 +8101,39 @@ impl ::prost::Name for Diagnosis {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.Diagnosis".into()
+    }
+}
+/// Whose requests a report covers. A person's own are all of their User's, and a key's own are those that were made with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Whose {
+    /// Those that Policies or roles in teams show the caller. If they show none, its own.
+    Unset = 0,
+    /// Only its own, without rules, upstreams and providers.
+    Own = 1,
+    /// Both.
+    Visible = 2,
+}
+impl Whose {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unset => "WHOSE_UNSET",
+            Self::Own => "OWN",
+            Self::Visible => "VISIBLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WHOSE_UNSET" => Some(Self::Unset),
+            "OWN" => Some(Self::Own),
+            "VISIBLE" => Some(Self::Visible),
+            _ => None,
+        }
     }
 }
 pub mod control_service_server {

@@ -4,7 +4,6 @@ mod advice;
 mod compiled;
 pub(crate) mod impact;
 pub(crate) mod models;
-mod own_calls;
 pub(crate) mod permissions;
 pub mod policy_test;
 pub(crate) mod review;

@@ -51,7 +51,7 @@ pub use crate::{
         clock::{Clock, counted::recorded_unix},
         lint, lockout,
         rejection::{Rejection, Violation},
-        rights::FORBIDDEN,
+        rights::{FORBIDDEN, NoOwnView, Own},
         version::manifest_version,
     },
     cluster::{

@@ -17,7 +17,7 @@ use octelium_actors::{
     access::{ANONYMOUS, AccessDecision, Reason, is_administrative},
     sessions::{Gate, SessionEntry},
 };
-use octelium_control::{Caller, login::CallingToken, tasks::Admission};
+use octelium_control::{Caller, NoOwnView, login::CallingToken, tasks::Admission};
 use octelium_http::{Body, Response};
 use octelium_http1::Drain;
 use octelium_policy::OwnedRequest;
@@ -218,19 +218,25 @@ impl<'a> Call<'a> {
             return Err(Refusal::new(status, Code::Denied, "a task may not call this method"));
         }
         if let Err(rejection) = decided {
+            let mut no_own_view = None;
             let is_admitted = |session: &Arc<SessionEntry>| {
                 let call = Arc::new(OwnedRequest::of(&RequestContext::new(&exchange.request, Some(name))));
                 let control = self.entrance.control().control();
                 if admission == Admission::UnlessDenied {
                     return control.admits_about_tasks(session, &call);
                 }
-                // People's own records are in the portal, and don't open the console to them.
-                control.admits_per_resource(session, call.clone())
-                    || matches!(self.entrance, Entrance::Api(_)) && control.admits_own_records(session, call)
+                if control.admits_per_resource(session, call.clone()) {
+                    return true;
+                }
+                // People's own views are in the portal, and don't open the console to them.
+                let own =
+                    matches!(self.entrance, Entrance::Api(_)).then(|| control.admits_own(session, call)).flatten();
+                no_own_view = own.and_then(Result::err);
+                own == Some(Ok(()))
             };
             if rejection.code != Code::Denied || !exchange.session().is_some_and(is_admitted) {
                 let needs_roles = admission == Admission::AsUsual && is_administrative(name.package);
-                return Err(Refusal { status: status_of(exchange, &rejection, needs_roles), rejection });
+                return Err(Refusal { status: status_of(exchange, &rejection, needs_roles, no_own_view), rejection });
             }
             exchange.outcome.decision = Some(AccessDecision { is_allowed: true, reason: Reason::PerResource });
         }
@@ -286,10 +292,15 @@ fn cause_of_denial(exchange: &Exchange, needs_roles: bool) -> Option<String> {
 }
 
 /// What a caller is told who has no valid Session, or whom a gate or a policy has refused.
-fn status_of(exchange: &Exchange, rejection: &Rejection, needs_roles: bool) -> Status {
+fn status_of(exchange: &Exchange, rejection: &Rejection, needs_roles: bool, no_own_view: Option<NoOwnView>) -> Status {
     exchange.outcome.decision.as_ref().and_then(owed::status).unwrap_or_else(|| match rejection.code {
         Code::Denied => {
-            let cause = cause_of_denial(exchange, needs_roles);
+            let cause = match no_own_view {
+                None => cause_of_denial(exchange, needs_roles),
+                // The method needs no role, so the lack of one isn't the cause.
+                Some(NoOwnView::Denied) => cause_of_denial(exchange, false),
+                Some(cause) => Some(cause.to_string()),
+            };
             let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
             Status::permission_denied(format!("a policy does not allow this (decision {}){cause}", exchange.request.id))
         }

@@ -1,12 +1,14 @@
 //! What the caller of the control API may do. This is the one place that decides about a resource.
 //!
 //! Policies decide first, with the resource as `ctx.api`. If no rule matches, the caller's role in the resource's team does.
+//! Beside both, some methods show a caller what is its [own](Own).
 
 pub(crate) mod accidental;
 mod action;
 mod grantee;
 mod keys;
 mod methods;
+mod own;
 mod owners;
 mod people;
 pub(crate) mod roles;
@@ -34,6 +36,7 @@ use tonic::Code;
 
 pub(super) use self::action::Api;
 pub use self::action::{Action, Verb};
+pub use self::own::{NoOwnView, Own};
 pub use self::people::only_user;
 pub use self::scope::{Scope, Teams};
 use self::{methods::Need, owners::Owners};
@@ -103,10 +106,9 @@ impl Control {
         Rights::of(&self.inner.store, Some(session.clone()), call).admits()
     }
 
-    /// Whether it asks about a request, and may at least learn the outcome of the caller's own.
-    pub fn admits_own_records(&self, session: &Arc<SessionEntry>, call: Arc<OwnedRequest>) -> bool {
-        call.grpc().is_some_and(|name| (name.service_full_name, name.method) == (CONTROL, "ExplainDecision"))
-            && Rights::of(&self.inner.store, Some(session.clone()), call).may_read_own_records()
+    /// Whether it may begin to show or change what is the caller's own. `None` if its method does neither.
+    pub fn admits_own(&self, session: &Arc<SessionEntry>, call: Arc<OwnedRequest>) -> Option<Result<(), NoOwnView>> {
+        Rights::of(&self.inner.store, Some(session.clone()), call).admits_own()
     }
 }
 
@@ -142,11 +144,12 @@ impl Rights {
         let Some(caller) = &mut self.caller else { return self };
         let need = caller.call.grpc().and_then(methods::need);
         // It needs no right.
-        if matches!(need, Some(Need::Session)) {
+        if matches!(need, Some(Need::Session | Need::Own | Need::Person)) {
             return self;
         }
         caller.uses = Some(store.views.last_uses.clone());
-        if let (Verdict::NoRule, Some(Need::Report(role))) = (caller.decide(&caller.call, None), need) {
+        if let (Verdict::NoRule, Some(role)) = (caller.decide(&caller.call, None), need.and_then(Need::role_in_report))
+        {
             self.roles.iter().filter(|(_, own)| **own >= role).for_each(|(team, _)| self.note_role(team));
         }
         self
@@ -219,19 +222,6 @@ impl Rights {
         self.caller.as_ref()?.access.session.as_ref()?.principal.why_no_roles()
     }
 
-    /// This needs no rule, but one can deny it. A key that is confined to less than its User learns nothing of that User's other work.
-    pub fn may_read_own_records(&self) -> bool {
-        let Some(session) = self.caller.as_ref().and_then(|caller| caller.access.session.as_ref()) else {
-            return false;
-        };
-        let is_open = |method| matches!(self.verdict(CONTROL, method), Verdict::Allowed | Verdict::NoRule);
-        session.principal.has_roles()
-            && (session.credential.team.is_empty() || session.user.team().is_some())
-            && session.credential.scope.is_none()
-            && is_open("ExplainDecision")
-            && is_open("ReadAccessLog")
-    }
-
     fn admits(&self) -> bool {
         let Some((caller, method)) = self.caller.as_ref().and_then(|caller| Some((caller, caller.call.grpc()?))) else {
             return false;
@@ -243,7 +233,9 @@ impl Rights {
             (Need::Resources(role), Verdict::Open) if caller.is_closed_to_rules() => has(role),
             (Need::Session, _) | (Need::Resources(_), Verdict::Allowed | Verdict::Open) => true,
             (Need::Resources(role), Verdict::NoRule) => has(role),
-            (Need::Report(role), _) => has(role),
+            (Need::Report(_) | Need::ReportOrOwn | Need::Own | Need::Person, _) => {
+                need.role_in_report().is_some_and(has)
+            }
         }
     }
 

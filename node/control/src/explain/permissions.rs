@@ -7,7 +7,7 @@ use octelium_api::{
     Kind,
     control::{
         ListPermissionsRequest, ListPermissionsResponse, Permission, list_permissions_request::Question,
-        permission::Answer,
+        list_permissions_response::OwnView, permission::Answer,
     },
     name,
     team::Role,
@@ -22,7 +22,7 @@ use crate::{
         lockout::of_rule,
         plan::Actor,
         rejection::{Rejection, Violation},
-        rights::{Action, CONTROL, CORE, Foresight, Rights, Verb},
+        rights::{Action, CONTROL, CORE, Foresight, Own, Rights, Verb},
     },
 };
 
@@ -51,6 +51,11 @@ pub async fn list(
             Arc::new(own.of_other(&inner.store, assumed(&state, Arc::default(), user, true, Vec::new())))
         }
     };
+    let own_view = match rights.own_in("SummarizeUsage") {
+        Ok(Own { key: Some(_), .. }) => OwnView::Key,
+        Ok(_) => OwnView::User,
+        Err(_) => OwnView::None,
+    };
     let answer = |(index, question)| {
         let foresight = foresee(&rights, &own, &state, question)
             .map_err(|(field, message)| Rejection::at(format!("questions[{index}].{field}"), message))?;
@@ -61,6 +66,7 @@ pub async fn list(
     };
     Ok(ListPermissionsResponse {
         permissions: request.questions.iter().enumerate().map(answer).collect::<Result<_, Rejection>>()?,
+        own_view: own_view.into(),
     })
 }
 

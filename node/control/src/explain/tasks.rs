@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use octelium_actors::{sessions::SessionEntry, stored::tables::Tables};
+use octelium_actors::{login::has_own_views, sessions::SessionEntry, stored::tables::Tables};
 use octelium_api::{
     control::{
         AccessLogFilter, GetTaskRequest, ListTasksRequest, ListTasksResponse, ReadAccessLogRequest, Task, TaskReport,
@@ -17,7 +17,7 @@ use tonic::Code;
 
 use crate::{
     Inner,
-    change::{plan::Actor, rejection::Rejection},
+    change::{plan::Actor, rejection::Rejection, rights::NoOwnView},
     identity::tasks::{Seeker, describe, unexpired},
     reports::{
         access_log::{self, RECORDS_MAX, Reader, TaskRecord, TaskTotals, is_task_id},
@@ -67,6 +67,8 @@ pub(crate) async fn get(inner: &Inner, actor: &Actor, request: GetTaskRequest) -
     let mut spent = None;
     if right == Right::Records && caller.scope.is_none() {
         report.warnings.push(NO_RIGHT.to_owned());
+    } else if !caller.reads(right) {
+        report.warnings.push(format!("its calls are left out: {}", NoOwnView::Disabled));
     } else {
         match Box::pin(caller.add_records(&mut report, &task, right, request)).await {
             Ok(micro_dollars) => spent = Some(micro_dollars),
@@ -97,6 +99,9 @@ pub(crate) async fn ended(
 ) -> Result<ListTasksResponse, Rejection> {
     let caller = Caller::of(inner, actor).await?;
     let right = if request.all && caller.scope.is_some() { Right::Records } else { Right::Own };
+    if !caller.reads(right) {
+        return Err(NoOwnView::Disabled.into());
+    }
     let filter = AccessLogFilter { task_starts: true, ..Default::default() };
     let (mut list, began) = (ListTasksResponse { cursor: request.cursor, ..Default::default() }, Instant::now());
     loop {
@@ -125,10 +130,15 @@ impl<'a> Caller<'a> {
         Ok(Self { inner, actor, seeker, scope: has_scope.then_some(scope) })
     }
 
+    /// Whether this right shows records at all. Running tasks are found without it, so that they can be ended.
+    fn reads(&self, right: Right) -> bool {
+        right == Right::Records || has_own_views(&self.inner.store.state())
+    }
+
     fn reader(&self, right: Right) -> Reader {
         match (&self.scope, right) {
             (Some(scope), Right::Records) => Reader::new(self.actor, scope),
-            _ => Reader::own(&self.actor.user_uid),
+            _ => Reader::of_caller(&self.seeker.session.user.reference, None),
         }
     }
 
@@ -190,6 +200,9 @@ impl<'a> Caller<'a> {
         filter: &AccessLogFilter,
         warnings: &mut Vec<String>,
     ) -> Result<Option<TaskReport>, Rejection> {
+        if !self.reads(right) {
+            return Ok(None);
+        }
         let (mut cursor, began) = (String::new(), Instant::now());
         while began.elapsed() < WITHIN {
             let page = self.search(right, filter, 1, cursor).await?;

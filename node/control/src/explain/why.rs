@@ -13,7 +13,7 @@ mod explanation;
 mod keys;
 mod marks;
 mod outage;
-pub(crate) mod own;
+mod own;
 mod private;
 mod recorded;
 mod remedies;
@@ -51,7 +51,7 @@ pub use self::{
 };
 use crate::{
     Inner,
-    change::{plan::Actor, rejection::Rejection},
+    change::{plan::Actor, rejection::Rejection, rights::Own},
     explain::compiled::Compiled,
     reports::{
         access_log,
@@ -107,22 +107,46 @@ pub(crate) async fn decision(
         teams => teams,
     });
     let id = &request.get_ref().id;
-    let found = match &rights.scope {
-        Scope::Teams(teams) if teams.is_empty() => Err(scope::refusal("", NOT_OWN)),
-        scope => find(inner, access_log::Reader::new(actor, scope), id).await,
-    };
+    let own = || actor.rights().own_in("ReadAccessLog").and(actor.rights().own_in("ExplainDecision"));
     if request.extensions().get::<OldViews>().is_some() {
-        return outage::explain(found.ok());
+        let is_readable = !id.is_empty() && !rights.scope.is_empty();
+        let found =
+            if is_readable { find(inner, access_log::Reader::new(actor, &rights.scope), id).await.ok() } else { None };
+        return outage::explain(found);
+    }
+    if id.is_empty() {
+        return Box::pin(last_failure(inner, actor, rights, &own()?)).await;
     }
 
-    let record = match found {
-        Err(error) if rights.scope != Scope::All && actor.rights().may_read_own_records() => {
-            let found = find(inner, access_log::Reader::own(&actor.user_uid), id).await;
-            let found = found.map_err(|own| if own.code() == Code::NotFound { error } else { own })?;
-            return Ok(own::explain(&found));
-        }
-        found => found?,
+    let found = match &rights.scope {
+        scope if scope.is_empty() => Err(scope::refusal("", NOT_OWN)),
+        scope => find(inner, access_log::Reader::new(actor, scope), id).await,
     };
+    match (found, own()) {
+        (Err(error), Ok(own)) if rights.scope != Scope::All => {
+            let explained = own::by_id(inner, &own.for_known_id(), id).await;
+            explained.map_err(|own| if own.code() == Code::NotFound { error } else { own })
+        }
+        (found, _) => replay(inner, actor, rights, found?).await,
+    }
+}
+
+/// The caller's own last failure, with its rules if the caller may read that record by another right.
+async fn last_failure(inner: &Inner, actor: &Actor, rights: Rights, own: &Own) -> Result<Explanation, Rejection> {
+    let (abridged, warnings) = own::last_failure(inner, own).await?;
+    let reader = access_log::Reader::new(actor, &rights.scope);
+    let is_readable =
+        ["/entry/common/namespaceRef/uid", "/team/uid"].iter().any(|at| rights.scope.has_team(abridged.text(at)));
+    let mut all = if is_readable {
+        replay(inner, actor, rights, find(inner, reader, abridged.text("/metadata/id")).await?).await?
+    } else {
+        own::explain(&abridged)
+    };
+    all.notes.extend(own::caveats(warnings));
+    Ok(all)
+}
+
+async fn replay(inner: &Inner, actor: &Actor, rights: Rights, record: Recorded) -> Result<Explanation, Rejection> {
     let caveat = outage::catch_up(&inner.store).await?;
     let mut all = explain(inner, reader(inner)?, move |world| Ok(world.replay(&record).explain(&rights))).await?;
     all.notes.extend(caveat);
@@ -133,7 +157,10 @@ pub(crate) async fn decision(
 }
 
 async fn find(inner: &Inner, reader: access_log::Reader, id: &str) -> Result<Recorded, Rejection> {
-    let line = Box::pin(access_log::find(inner, &reader, id)).await?;
+    parse(&Box::pin(access_log::find(inner, &reader, id)).await?)
+}
+
+fn parse(line: &str) -> Result<Recorded, Rejection> {
     Recorded::parse(line.as_bytes()).ok_or_else(|| Rejection::new(Code::Internal, "the record is damaged"))
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod id_jag;
 pub(crate) mod issuers;
 mod offers;
 mod overview;
+mod own_views;
 mod passkeys;
 mod people;
 mod personal_keys;

@@ -7,6 +7,7 @@ mod abridge;
 mod find;
 mod newest;
 mod nodes;
+mod reader;
 mod record;
 mod ring;
 mod scan;
@@ -19,7 +20,7 @@ mod task_totals;
 use std::{
     collections::BTreeMap,
     sync::Arc,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use octelium_api::{
@@ -37,9 +38,10 @@ use prost::Message;
 use tonic::Code;
 
 pub(crate) use self::{
-    find::{content_losses, find},
+    find::{content_losses, find, last_failure},
     newest::RECORDS_MAX,
     nodes::Searches,
+    reader::Reader,
     record::{Record, refused_request},
     search::search,
     selection::{nanos, timestamp},
@@ -47,11 +49,11 @@ pub(crate) use self::{
     task_totals::TaskTotals,
 };
 pub use self::{ring::Ring, task::StartedTask};
-use self::{
-    scan::Start,
-    selection::{Own, Selection},
+use self::{scan::Start, selection::Selection};
+use super::{
+    content, crashes,
+    scope::{Coverage, Scope},
 };
-use super::{content, crashes, scope::Scope};
 use crate::{
     Inner,
     change::{
@@ -90,42 +92,6 @@ pub trait Source: Send + Sync {
     fn warnings(&self) -> Vec<String>;
 }
 
-/// Who reads records, and whose.
-#[derive(Clone)]
-pub(crate) struct Reader {
-    user_uid: String,
-    scope: Scope,
-    is_own: bool,
-}
-
-impl Reader {
-    pub fn new(actor: &Actor, scope: &Scope) -> Self {
-        Self { user_uid: actor.user_uid.clone(), scope: scope.clone(), is_own: false }
-    }
-
-    /// Reads the requests of this User, and of each only what its caller has sent and was told.
-    pub fn own(user_uid: &str) -> Self {
-        Self { user_uid: user_uid.to_owned(), scope: Scope::All, is_own: true }
-    }
-
-    /// The User whose own records it reads.
-    fn owner(&self, inner: &Inner) -> Option<Own> {
-        self.is_own.then(|| {
-            let name = inner.store.state().get(Kind::User, &self.user_uid).map(|user| user.object.name().to_owned());
-            Own { uid: self.user_uid.clone(), name: name.unwrap_or_default() }
-        })
-    }
-
-    fn is_limited(&self) -> bool {
-        self.is_own || self.scope != Scope::All
-    }
-
-    /// Only those who may read all records are told which nodes there are.
-    fn name_of(&self, node: u64) -> String {
-        if self.is_limited() { "a node".to_owned() } else { format!("node {node:016x}") }
-    }
-}
-
 /// Answers one of the three questions about records. Without records, a page has no bytes.
 pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u8]) -> Reply {
     if body == nodes::PROBE {
@@ -140,19 +106,24 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
             .map(|filter| ReadAccessLogRequest { filter: Some(filter), ..Default::default() }),
     };
     let request = request.map_err(|_| Unanswered::Failed)?;
-    let is_applied = request.filter.as_ref().is_some_and(|filter| !filter.key.is_empty());
+    let Start { after, only_own, own } = Start::decode(body).map_err(|_| Unanswered::Failed)?;
+    let nothing = Scope::of_teams([]);
+    let scope = if only_own.is_some() { &nothing } else { scope };
+    let applied = nodes::Applied {
+        key: request.filter.as_ref().is_some_and(|filter| !filter.key.is_empty()),
+        own: own.is_some(),
+    };
     let confirmed = |mut answer: Vec<u8>| {
-        answer.extend(nodes::KeyFilter { is_applied }.encode_to_vec());
+        answer.extend(applied.encode_to_vec());
         answer
     };
+    let selection = Selection::new(request.filter.clone().unwrap_or_default(), scope, now).with_own(only_own.or(own));
     if question == Question::ReadRecords && request.limit == 0 {
-        let page = source.ring().map(|ring| page(ring, scope, request, now).encode_to_vec());
+        let page = source.ring().map(|ring| page(ring, &selection, &request).encode_to_vec());
         return Ok(page.map(confirmed).unwrap_or_default());
     }
 
-    let Start { after, own } = Start::decode(body).map_err(|_| Unanswered::Failed)?;
     let after = scan::decode(&after);
-    let selection = Selection::new(request.filter.clone().unwrap_or_default(), scope, now).owned_by(own);
     let Some(_turn) = inner.searches.try_scan(selection.is_limited()) else { return Ok(nodes::BUSY.to_vec()) };
 
     Ok(match question {
@@ -161,7 +132,7 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
             confirmed(summary::of_node(source, selection, after, crash))
         }
         _ if !has_records(source) => Vec::new(),
-        Question::SumTask => task_totals::of_node(source, &selection, after),
+        Question::SumTask => confirmed(task_totals::of_node(source, &selection, after)),
         _ => {
             let text = &selection.filter.content;
             let content =
@@ -175,11 +146,10 @@ fn has_records(source: &dyn Source) -> bool {
     source.ring().is_some() || source.records().is_some()
 }
 
-fn page(ring: &Ring, scope: &Scope, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
+fn page(ring: &Ring, selection: &Selection, request: &ReadAccessLogRequest) -> AccessLogPage {
     if request.newest > 0 {
-        return newest::page(ring, scope, request, now);
+        return newest::page(ring, selection, request);
     }
-    let selection = Selection::new(request.filter.unwrap_or_default(), scope, now);
     let position = request.positions.get(&ring.id).copied();
     // An ID is found without parsing, so one page covers the whole ring.
     let bytes_max = if selection.is_of_decision() { usize::MAX } else { PAGE_BYTES_MAX };
@@ -208,13 +178,13 @@ fn page(ring: &Ring, scope: &Scope, request: ReadAccessLogRequest, now: SystemTi
 pub(crate) async fn read(
     inner: &Arc<Inner>,
     actor: &Actor,
-    scope: &Scope,
+    coverage: &Coverage,
     mut request: ReadAccessLogRequest,
 ) -> Result<ReadAccessLogResponse, Rejection> {
     check_request(&request)?;
     let filter = request.filter.get_or_insert_default();
     filter.user = user_names::resolve(inner, actor, &filter.user, "filter.user").await?;
-    let (filter, reader) = (filter.clone(), Reader::new(actor, scope));
+    let (filter, reader) = (filter.clone(), Reader::covering(actor, coverage));
     if request.limit > 0 {
         let is_first = request.cursor.is_empty();
         let found = search(inner, &reader, request).await?;
@@ -223,7 +193,10 @@ pub(crate) async fn read(
         }
         return Ok(found);
     }
-    let body = request.encode_to_vec();
+    if reader.is_only_own() {
+        return Err(Rejection::at("limit", "is needed to read your own calls"));
+    }
+    let body = [request.encode_to_vec(), reader.start(Question::ReadRecords, Vec::new()).encode_to_vec()].concat();
     let answers = nodes::ask(inner, &reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
     let answers = answers.filtered_by(&filter, &reader);
     // Older nodes ignore the filters that they don't know.
@@ -243,7 +216,7 @@ pub(crate) async fn read(
 pub(crate) async fn summarize(
     inner: &Arc<Inner>,
     actor: &Actor,
-    scope: &Scope,
+    coverage: &Coverage,
     request: SummarizeAccessLogRequest,
 ) -> Result<SummarizeAccessLogResponse, Rejection> {
     let mut filter = request.filter.unwrap_or_default();
@@ -254,7 +227,7 @@ pub(crate) async fn summarize(
         }
     }
     filter.user = user_names::resolve(inner, actor, &filter.user, "filter.user").await?;
-    let reader = Reader::new(actor, scope);
+    let reader = Reader::covering(actor, coverage);
     let sums = summary::of_all(inner, &reader, filter.clone()).await?;
     // Older clients choose no view, and expect no error.
     if sums.services.is_empty() && filter.view() != View::Unset {
@@ -272,13 +245,20 @@ async fn require_known(inner: &Inner, actor: &Actor, reader: &Reader, of: Access
     let service = canonical_service(&of.service);
     let is_known = reader.scope.has(&service) && inner.store.state().by_name(Kind::Service, &service).is_some();
     if !of.service.is_empty() && !is_known {
-        let message = format!("you can see no Service `{}`, and no record has that name", service.escape_default());
+        let name = service.escape_default();
+        let message = if reader.is_only_own() {
+            format!("none of your recorded calls was to a Service `{name}`")
+        } else {
+            format!("you can see no Service `{name}`, and no record has that name")
+        };
         let error = Violation::coded(Code::NotFound, "filter.service", message).into();
         unknown.push((AccessLogFilter { service, ..AccessLogFilter::default() }, error));
     }
     let state = inner.store.state();
-    let is_visible =
-        |key: &str| state.by_name(Kind::Credential, key).is_some_and(|it| actor.rights().may_get(&it.object));
+    let is_visible = |key: &str| {
+        let stored = state.by_name(Kind::Credential, key);
+        stored.is_some_and(|it| reader.owns_key(&it.object) || actor.rights().may_get(&it.object))
+    };
     if !of.key.is_empty() && !is_visible(&of.key) {
         let message = format!("you can see no key `{}`, and no record has that name", of.key.escape_default());
         let error = Violation::coded(Code::NotFound, "filter.key", message).into();

@@ -1,6 +1,6 @@
 //! Keeps reports to the caller's [`Scope`]. Nodes apply it before they cut an answer to size, so it travels with the question.
 
-use octelium_api::{Kind, Object, name, team::Role};
+use octelium_api::{Kind, Object, control::Whose, name, team::Role};
 use octelium_consensus::{
     State,
     question::{self, Question, Request},
@@ -12,7 +12,7 @@ use crate::change::{
     list,
     plan::Actor,
     rejection::{Rejection, Violation},
-    rights::{FORBIDDEN, Teams},
+    rights::{FORBIDDEN, Own, Teams},
 };
 
 /// A team isn't told which nodes there are.
@@ -22,6 +22,33 @@ pub(crate) const NODE_MISSING: &str = "a node doesn't answer, so its part is mis
 pub(crate) fn of(actor: &Actor, role: Role) -> Scope {
     let method = actor.operation.rsplit('/').next().unwrap_or_default();
     actor.rights.as_ref().map_or(Scope::All, |rights| rights.scope(method, role))
+}
+
+/// What a report of requests covers: those in `scope`, and beside them those that are `own`.
+pub(crate) struct Coverage {
+    pub scope: Scope,
+    /// Never set with [`Scope::All`].
+    pub own: Option<Own>,
+}
+
+impl Coverage {
+    /// That of the present call, whose request has this value of [`Whose`] at `path`.
+    ///
+    /// # Errors
+    /// If the value is unknown, or it would cover only the caller's own and nothing is.
+    pub fn of(actor: &Actor, whose: i32, path: &str) -> Result<Self, Rejection> {
+        let whose = Whose::try_from(whose).map_err(|_| Rejection::at(path, "must be OWN or VISIBLE"))?;
+        let scope = of(actor, Role::Viewer);
+        if whose == Whose::Own || scope.is_empty() {
+            return Ok(Self::own(actor.rights().require_own()?));
+        }
+        let own = (whose == Whose::Visible && scope != Scope::All).then(|| actor.rights().own()).flatten();
+        Ok(Self { scope, own })
+    }
+
+    pub fn own(own: Own) -> Self {
+        Self { scope: Scope::of_teams([]), own: Some(own) }
+    }
 }
 
 /// A question to the nodes, which they answer within `scope`.

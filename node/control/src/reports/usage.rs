@@ -1,6 +1,7 @@
 //! Reports what calls to models and metered requests have used, after all nodes have put their latest sums into the log.
 
 mod excerpt;
+mod own;
 mod query;
 pub(crate) mod removal;
 pub(super) mod sight;
@@ -17,9 +18,12 @@ use octelium_consensus::{question::Question, spawn::spawn_blocking, state::usage
 use tokio::{runtime::Handle, time::timeout};
 use tonic::Code;
 
-use self::query::Query;
-use super::scope::{self, Scope};
-use crate::{Inner, change::rejection::Rejection};
+use self::{own::OwnRows, query::Query};
+use super::scope::{self, Coverage, Scope};
+use crate::{
+    Inner,
+    change::{rejection::Rejection, rights::Own},
+};
 
 /// A node answers within this time, before the asking node gives up on it.
 const FLUSH_WITHIN: Duration = Duration::from_millis(1_500);
@@ -66,27 +70,28 @@ pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
 /// If a column or a day is unknown, or there are too many rows.
 pub(crate) async fn get(
     inner: &Inner,
-    scope: &Scope,
-    request: SummarizeUsageRequest,
-) -> Result<SummarizeUsageResponse, Rejection> {
-    summarize(inner, scope, Query::new(&request)?, request.skip_latest).await
-}
-
-/// Whether there is usage of a User with this name, at any time.
-pub(crate) async fn knows_user(inner: &Inner, scope: &Scope, user: &str) -> Result<bool, Rejection> {
-    let request = SummarizeUsageRequest { user: user.to_owned(), skip_latest: true, ..Default::default() };
-    Ok(user == OTHER || get(inner, scope, request).await?.total.is_some_and(|total| total != Default::default()))
-}
-
-/// The same for the one User of the request's name that has this ledger uid.
-pub(crate) async fn of_user(
-    inner: &Inner,
-    uid: &str,
+    coverage: &Coverage,
     request: SummarizeUsageRequest,
 ) -> Result<SummarizeUsageResponse, Rejection> {
     let mut query = Query::new(&request)?;
-    query.user_uid = Some(uid.to_owned());
-    summarize(inner, &Scope::All, query, request.skip_latest).await
+    query.own = coverage.own.as_ref().map(|own| OwnRows::of(own, &inner.store.state()));
+    let found = summarize(inner, &coverage.scope, query, request.skip_latest).await?;
+    Ok(SummarizeUsageResponse { is_own: coverage.scope.is_empty(), ..found })
+}
+
+/// The same for the portal, which shows only what is the visitor's own.
+pub(crate) async fn of_own(
+    inner: &Inner,
+    own: &Own,
+    request: SummarizeUsageRequest,
+) -> Result<SummarizeUsageResponse, Rejection> {
+    get(inner, &Coverage::own(own.clone()), request).await
+}
+
+/// Whether there is usage of a User with this name, at any time.
+pub(crate) async fn knows_user(inner: &Inner, coverage: &Coverage, user: &str) -> Result<bool, Rejection> {
+    let request = SummarizeUsageRequest { user: user.to_owned(), skip_latest: true, ..Default::default() };
+    Ok(user == OTHER || get(inner, coverage, request).await?.total.is_some_and(|total| total != Default::default()))
 }
 
 async fn summarize(

@@ -512,12 +512,12 @@ serve!(impl ControlService for ControlApi {
         let actor = actor(&request, SERVICE, "SummarizeUsage")?;
         let user = user_names::resolve(&self.0, &actor, &request.get_ref().user, "user").await?;
         request.get_mut().user.clone_from(&user);
-        let scope = scope::of(&actor, Role::Viewer);
+        let coverage = scope::Coverage::of(&actor, request.get_ref().whose, "whose")?;
         let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        let found = usage::get(&self.0, &scope, request.into_inner()).await?;
+        let found = usage::get(&self.0, &coverage, request.into_inner()).await?;
         if found.rows.is_empty()
             && let Err(unknown) = user_names::require_known(&self.0, &actor, &user, "user")
-            && !usage::knows_user(&self.0, &scope, &user).await?
+            && !usage::knows_user(&self.0, &coverage, &user).await?
         {
             return Err(unknown.into());
         }
@@ -534,9 +534,16 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::ReadAccessLogRequest>,
     ) -> Result<Response<api::ReadAccessLogResponse>, Status> {
         let actor = actor(&request, SERVICE, "ReadAccessLog")?;
-        let text = request.get_ref().filter.as_ref().map_or("", |filter| &filter.content);
-        let scope = content::search_scope(&actor, scope::of(&actor, Role::Viewer), text, request.extensions().get())?;
-        Ok(Response::new(Box::pin(access_log::read(&self.0, &actor, &scope, request.into_inner())).await?))
+        let filter = request.get_ref().filter.clone().unwrap_or_default();
+        let mut coverage = scope::Coverage::of(&actor, filter.whose, "filter.whose")?;
+        if !filter.content.is_empty() {
+            if filter.whose() == api::Whose::Own {
+                return Err(Rejection::at("filter.content", "can't be combined with a view of one's own calls").into());
+            }
+            let scope = content::search_scope(&actor, coverage.scope, &filter.content, request.extensions().get())?;
+            coverage = scope::Coverage { scope, own: None };
+        }
+        Ok(Response::new(Box::pin(access_log::read(&self.0, &actor, &coverage, request.into_inner())).await?))
     }
 
     async fn summarize_access_log(
@@ -544,8 +551,9 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::SummarizeAccessLogRequest>,
     ) -> Result<Response<api::SummarizeAccessLogResponse>, Status> {
         let actor = actor(&request, SERVICE, "SummarizeAccessLog")?;
-        let scope = scope::of(&actor, Role::Viewer);
-        Ok(Response::new(Box::pin(access_log::summarize(&self.0, &actor, &scope, request.into_inner())).await?))
+        let whose = request.get_ref().filter.as_ref().map_or(0, |filter| filter.whose);
+        let coverage = scope::Coverage::of(&actor, whose, "filter.whose")?;
+        Ok(Response::new(Box::pin(access_log::summarize(&self.0, &actor, &coverage, request.into_inner())).await?))
     }
 
     async fn explain_decision(

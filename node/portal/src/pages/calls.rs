@@ -1,5 +1,7 @@
 //! A person's own calls, and why one of them failed.
 
+use std::sync::Arc;
+
 use askama::Template;
 use octelium_actors::sessions::SessionEntry;
 use octelium_api::control::{Explanation, ReadAccessLogResponse, explanation::Cause};
@@ -75,7 +77,7 @@ pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     })
 }
 
-async fn search(visit: &Visit, session: &SessionEntry, query: &Filters) -> Result<ReadAccessLogResponse, Failure> {
+async fn search(visit: &Visit, session: &Arc<SessionEntry>, query: &Filters) -> Result<ReadAccessLogResponse, Failure> {
     let request = query.request(visit.logins.now_unix())?;
     Ok(visit.logins.calls(session, request).await?)
 }

@@ -6,14 +6,33 @@ use octelium_policy::Grpc;
 
 use super::{Action, CONTROL, CORE, Verb};
 
+const USER: &str = "octelium.api.main.user.v1.MainService";
+
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Need {
     /// It decides each resource, so this role in any team will do, or a rule on `ctx.api`.
     Resources(Role),
     /// It keeps to the caller's [`Scope`](super::Scope), and needs this role in any team.
     Report(Role),
+    /// The same for viewers. Beside that, or in its place, it shows what is the caller's own.
+    ReportOrOwn,
+    /// It shows only what [`Rights::require_own`](super::Rights::require_own) covers, to a person or a key.
+    Own,
+    /// It acts only for whom [`Rights::require_person`](super::Rights::require_person) returns.
+    Person,
     /// It keeps to what is its caller's own, or what other methods would let the caller do.
     Session,
+}
+
+impl Need {
+    /// The role in whose teams it reports.
+    pub fn role_in_report(self) -> Option<Role> {
+        match self {
+            Self::Report(role) => Some(role),
+            Self::ReportOrOwn => Some(Role::Viewer),
+            Self::Resources(_) | Self::Own | Self::Person | Self::Session => None,
+        }
+    }
 }
 
 pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
@@ -26,11 +45,12 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
         (CONTROL, "ListRevisions" | "GetRevision" | "WaitForIndex" | "WaitForChange" | "GetConsoleLink") => {
             Need::Resources(Role::Viewer)
         }
+        (CONTROL, "ReadAccessLog" | "SummarizeAccessLog" | "SummarizeUsage" | "ExplainDecision") => Need::ReportOrOwn,
+        (USER, "GetStatus") => Need::Own,
         (
             CONTROL,
-            "ReadAccessLog" | "SummarizeAccessLog" | "SummarizeUsage" | "GetTraffic" | "ListServiceHealth"
-            | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices" | "ListBatches" | "ExplainDecision"
-            | "ExplainRequest" | "ListAccess",
+            "GetTraffic" | "ListServiceHealth" | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices"
+            | "ListBatches" | "ExplainRequest" | "ListAccess",
         ) => Need::Report(Role::Viewer),
         (CONTROL, "PurgeCache" | "ResetRateLimits" | "ReleaseRateLimits" | "PreviewTools" | "CheckModels") => {
             Need::Report(Role::Owner)

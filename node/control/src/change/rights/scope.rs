@@ -23,6 +23,11 @@ impl Scope {
         Self::Teams(Teams(teams.into_iter().map(|team| (team.name.to_owned(), team.uid.to_owned())).collect()))
     }
 
+    /// Whether it has nothing.
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Self::Teams(teams) if teams.is_empty())
+    }
+
     /// Whether it has the live Service, User, key or Budget with this full name.
     pub fn has(&self, name: &str) -> bool {
         match self {

@@ -89,23 +89,21 @@ impl Logins {
 
     pub async fn usage(&self, session: &Arc<SessionEntry>) -> Result<Usage, Refusal> {
         let turn = self.0.listings.acquire().await.map_err(|error| Reason::Unavailable.because(error))?;
-        let time = |unix| jiff::Timestamp::from_second(unix).unwrap_or_default();
-        let now = time(self.now_unix());
-        // Only the day tells apart two namesakes that older versions have created.
-        let made = session.user.resource().and_then(|user| user.metadata.as_ref()?.created_at).unwrap_or_default();
+        let now = jiff::Timestamp::from_second(self.now_unix()).unwrap_or_default();
         let request = |by: &str, limit| SummarizeUsageRequest {
             by: by.split(',').map(str::to_owned).collect(),
             limit,
             skip_latest: true,
-            since: now.strftime("%Y-%m-01").to_string().max(time(made.seconds).strftime("%Y-%m-%d").to_string()),
-            user: session.user.reference.name.clone(),
+            since: now.strftime("%Y-%m-01").to_string(),
             ..SummarizeUsageRequest::default()
         };
         let is_current = usage::flush(&self.0).await.is_empty();
-        let uid = session.principal.ledger_uid();
-        let by_model = usage::of_user(&self.0, uid, request("service,model,payer", 0)).await?;
-        let by_day = usage::of_user(&self.0, uid, request("day", 0)).await?;
-        let by_key = usage::of_user(&self.0, uid, request("key,service", KEY_ROWS_MAX)).await?;
+        let own = self.own(session).map_err(|status| Reason::NotOffered.because(status.message()))?;
+        let mut by_model = usage::of_own(&self.0, &own, request("service,model,payer", 0)).await?;
+        // Metered requests have no model.
+        by_model.rows.retain(|row| row.names.get(1).is_some_and(|model| !model.is_empty()));
+        let by_day = usage::of_own(&self.0, &own, request("day", 0)).await?;
+        let by_key = usage::of_own(&self.0, &own, request("key,service", KEY_ROWS_MAX)).await?;
         drop(turn);
 
         // Only now, since the nodes have reported what was spent.

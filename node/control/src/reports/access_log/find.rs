@@ -2,11 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest, access_log_filter::View};
+use octelium_api::{
+    control::{AccessLogFilter, ReadAccessLogRequest, access_log_filter::View},
+    name::API_SERVICE,
+};
 use prost_types::Timestamp;
 use tonic::Code;
 
-use super::{ANY_ID, Reader, is_id, nodes, scan, search};
+use super::{ANY_ID, Reader, is_id, nodes, record, scan, search};
 use crate::{Inner, change::rejection::Rejection, reports::scope::Scope};
 
 const WITHIN: Duration = Duration::from_secs(10);
@@ -14,6 +17,8 @@ const WITHIN: Duration = Duration::from_secs(10);
 const PAUSES: [u64; 5] = [50, 100, 150, 300, 600];
 /// How far back the searches after a pause look.
 const RECENT_MILLISECONDS: u64 = 60_000;
+/// The records of a page in the search for a failure. Most often, the first one ends it.
+const FAILURES_PER_PAGE: u32 = 20;
 
 #[derive(Default)]
 pub struct Found {
@@ -58,7 +63,7 @@ pub async fn first(inner: &Inner, reader: &Reader, filter: AccessLogFilter) -> R
 pub(crate) async fn content_losses(inner: &Inner, scope: &Scope, id: u128) -> Vec<String> {
     // A search for any text names the gap of each call whose content it doesn't find.
     let filter = AccessLogFilter { decision: format!("{id:032x}"), content: " ".to_owned(), ..Default::default() };
-    let reader = Reader { user_uid: String::new(), scope: scope.clone(), is_own: false };
+    let reader = Reader { user_uid: String::new(), scope: scope.clone(), own: None };
     first(inner, &reader, filter).await.map(|found| nodes::distinct(found.warnings)).unwrap_or_default()
 }
 
@@ -82,7 +87,7 @@ pub(crate) async fn find(inner: &Inner, reader: &Reader, id: &str) -> Result<Str
         let (code, nodes) =
             if is_partial { (Code::Unavailable, "no node that answers") } else { (Code::NotFound, "no node") };
         let (whose, advice) = match reader.scope {
-            _ if reader.is_own => (" among your own requests", ""),
+            _ if reader.is_only_own() => (" among your own requests", ""),
             Scope::Teams(_) => (" that is of your teams' Services or Users", ""),
             Scope::All => ("", ". To keep more, raise `recordsKeep` and `recordsBytesMax`"),
         };
@@ -92,4 +97,50 @@ pub(crate) async fn find(inner: &Inner, reader: &Reader, id: &str) -> Result<Str
         );
         Rejection::new(code, [vec![message], nodes::distinct(warnings)].concat().join("; "))
     })
+}
+
+/// The reader's newest request to a Service that was denied or has failed, and warnings about records that weren't searched.
+pub(crate) async fn last_failure(inner: &Inner, reader: &Reader) -> Result<(String, Vec<String>), Rejection> {
+    // A record must match all of a filter, so each outcome takes a search.
+    let denied = first_at_service(inner, reader, AccessLogFilter { denied: true, ..Default::default() }).await?;
+    let since = denied.record.as_deref().and_then(|line| Some(record::parse(line.as_bytes())?.ended.into()));
+    let failed = first_at_service(inner, reader, AccessLogFilter { failed: true, since, ..Default::default() }).await?;
+
+    let warnings = nodes::distinct([denied.warnings, failed.warnings].concat());
+    if let Some(record) = failed.record.or(denied.record) {
+        return Ok((record, warnings));
+    }
+    let (code, whose) = if denied.is_partial || failed.is_partial {
+        (Code::Unavailable, "none of your calls that could be searched")
+    } else {
+        (Code::NotFound, "none of your calls")
+    };
+    let message = format!(
+        "{whose} has failed since {}. A call whose key wasn't recognized is nobody's, and its response says what to do",
+        failed.since
+    );
+    Err(Rejection::new(code, [vec![message], warnings].concat().join("; ")))
+}
+
+/// Leaves out calls of the control API: the command line makes some that are denied, to learn which view its user has.
+async fn first_at_service(inner: &Inner, reader: &Reader, filter: AccessLogFilter) -> Result<Found, Rejection> {
+    let is_at_service = |line: &String| record::parse(line.as_bytes()).is_some_and(|it| it.service != API_SERVICE);
+    let mut request = ReadAccessLogRequest { filter: Some(filter), limit: FAILURES_PER_PAGE, ..Default::default() };
+    let mut found = Found::default();
+    let began = Instant::now();
+    loop {
+        let search::Page { response, is_partial } = Box::pin(search::page(inner, reader, request.clone())).await?;
+        found.record = response.records.into_iter().find(is_at_service);
+        found.is_partial |= is_partial;
+        found.since = Timestamp { nanos: 0, ..response.since.unwrap_or_default() };
+        found.warnings.extend(response.warnings);
+        if found.record.is_some() || response.cursor.is_empty() {
+            return Ok(found);
+        }
+        if began.elapsed() > WITHIN {
+            found.warnings.push("the search ran out of time: `octeliumctl logs --mine` goes on".to_owned());
+            return Ok(Found { is_partial: true, ..found });
+        }
+        request.cursor = response.cursor;
+    }
 }

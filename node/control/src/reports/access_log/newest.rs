@@ -9,7 +9,7 @@ use std::{
 use memchr::memmem::Finder;
 use octelium_api::control::{AccessLogPage, ReadAccessLogRequest};
 
-use super::{PAGE_BYTES_MAX, Ring, Scope, Selection, record};
+use super::{PAGE_BYTES_MAX, Ring, Selection, record};
 
 pub const RECORDS_MAX: u32 = 1000;
 /// How much of a large ring is searched.
@@ -18,8 +18,7 @@ const SEARCHED_BYTES_MAX: usize = 32 << 20;
 const DISORDER: Duration = Duration::from_millis(500);
 
 /// The newest first. It has a gap if they don't all fit.
-pub fn page(ring: &Ring, scope: &Scope, request: ReadAccessLogRequest, now: SystemTime) -> AccessLogPage {
-    let selection = Selection::new(request.filter.unwrap_or_default(), scope, now);
+pub fn page(ring: &Ring, selection: &Selection, request: &ReadAccessLogRequest) -> AccessLogPage {
     let before = request.before.and_then(|before| SystemTime::try_from(before).ok());
     let (wanted, text) = (request.newest.min(RECORDS_MAX) as usize, request.text.to_ascii_lowercase());
     let (finder, span) = (Finder::new(&text), ring.read(0, usize::MAX));

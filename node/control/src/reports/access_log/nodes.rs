@@ -99,18 +99,21 @@ pub struct Answers {
     pub has_missing_node: bool,
 }
 
-/// Appended to the answer to a question about a key. Releases up to 0.5.0 ignore that filter.
+/// Appended to an answer, to confirm the parts of its question that older releases ignore.
 #[derive(Message)]
-pub struct KeyFilter {
+pub struct Applied {
+    /// The filter's key, which 0.5.0 ignores.
     #[prost(bool, tag = "110")]
-    pub is_applied: bool,
+    pub key: bool,
+    /// [`Start::own`](super::scan::Start::own), which 0.6.0 ignores.
+    #[prost(bool, tag = "119")]
+    pub own: bool,
 }
 
 impl Answers {
     /// Leaves out the nodes that have ignored the filter's key.
     pub fn filtered_by(mut self, filter: &AccessLogFilter, reader: &Reader) -> Self {
-        let has_ignored =
-            |answer: &[u8]| !filter.key.is_empty() && !KeyFilter::decode(answer).is_ok_and(|it| it.is_applied);
+        let has_ignored = |answer: &[u8]| !filter.key.is_empty() && !Applied::decode(answer).is_ok_and(|it| it.key);
         for (node, _) in self.by_node.extract_if(.., |(_, answer)| has_ignored(answer)) {
             let name = reader.name_of(node);
             self.warnings.push(format!("{name} runs an older version, which names no keys: its records are missing"));
@@ -141,7 +144,7 @@ pub async fn ask(
     for member in inner.store.replica.known_members() {
         let Some(body) = body_for(member.id) else { continue };
         asking.push(async move {
-            let request = scope::limit(&reader.scope, question, &body);
+            let request = reader.request(question, &body);
             (member.id, ask_one(inner, &member, &request).await)
         });
     }
@@ -154,6 +157,11 @@ pub async fn ask(
             Err(_) if reader.is_limited() => all.warnings.push(scope::NODE_MISSING.to_owned()),
             Err(why) => all.warnings.push(format!("node {node:016x} {why}: its records are missing")),
         }
+    }
+    let lacks_own = |(_, answer): &(u64, Bytes)| !Applied::decode(&**answer).is_ok_and(|it| it.own);
+    if reader.needs_newer_nodes(question) && all.by_node.iter().any(lacks_own) {
+        all.warnings.push("a node runs an older version, so some of your own calls may be missing".to_owned());
+        all.has_missing_node = true;
     }
     if all.by_node.is_empty() && !all.has_missing_node {
         return Err(Rejection::new(Code::FailedPrecondition, NO_RECORDS));
@@ -212,9 +220,9 @@ mod tests {
     #[test]
     fn a_node_that_ignores_the_key_is_left_out_with_a_warning() {
         let older = AccessLogPage { ring: 1, ..Default::default() }.encode_to_vec();
-        let newer = [older.clone(), KeyFilter { is_applied: true }.encode_to_vec()].concat();
+        let newer = [older.clone(), Applied { key: true, own: false }.encode_to_vec()].concat();
         let answers = Answers { by_node: vec![(1, older.into()), (2, newer.into())], ..Answers::default() };
-        let reader = Reader::own("uid");
+        let reader = Reader::of_caller(&Default::default(), None);
 
         let answers = answers.filtered_by(&AccessLogFilter::default(), &reader);
         assert_eq!((answers.by_node.len(), answers.warnings.len()), (2, 0));

@@ -19,6 +19,7 @@ pub struct Record<'a> {
     pub user_uid: &'a str,
     /// The name of its Credential.
     pub key: &'a str,
+    pub key_uid: &'a str,
     pub path: String,
     pub is_portal_page: bool,
     pub is_of_model: bool,
@@ -90,6 +91,7 @@ pub fn parse(line: &[u8]) -> Option<Record<'_>> {
         user: common.user_ref.map_or("", |user| user.name),
         namespace: common.namespace_ref.map_or("", |namespace| namespace.uid),
         team: team.map_or("", |team| team.uid),
+        key_uid: key.as_ref().map_or("", |key| key.uid),
         key: key.map_or("", |key| key.name),
         task,
         outcome,

@@ -17,7 +17,7 @@ use prost::Message;
 use super::{
     Ring, Source,
     record::{self, Record},
-    selection::{Own, Selection, nanos, timestamp},
+    selection::{OwnRecords, Selection, nanos, timestamp},
 };
 
 /// Other nodes wait two seconds for an answer.
@@ -34,8 +34,12 @@ pub struct Start {
     /// The position before which to go on; empty at first.
     #[prost(bytes = "vec", tag = "100")]
     pub after: Vec<u8>,
+    /// Only these records are read, whatever the question's scope.
     #[prost(message, optional, tag = "101")]
-    pub own: Option<Own>,
+    pub only_own: Option<OwnRecords>,
+    /// These are read beside those in the question's scope. Release 0.6.0 skips it.
+    #[prost(message, optional, tag = "102")]
+    pub own: Option<OwnRecords>,
 }
 
 /// Appended to an answer, except by older nodes.
@@ -123,8 +127,7 @@ pub fn scan(
     if period.end == i64::MAX && !selection.is_of_decision() {
         period.end = selection.now.saturating_add(FUTURE_NANOS);
     }
-    // `octeliumctl run` asks for a task's calls as soon as the last one has ended.
-    let is_late = selection.is_of_tasks() && after.is_none() && !source.flush();
+    let is_late = selection.needs_newest() && after.is_none() && !source.flush();
     // The ring also has what a full or slow disk hasn't taken.
     let span = source.ring().map(|ring| ring.read(0, usize::MAX));
     let lines = span.iter().flat_map(|span| span.lines()).filter(|(_, line)| selection.may_match(line));

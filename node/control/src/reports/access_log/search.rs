@@ -13,7 +13,7 @@ use super::{
     PAGE_BYTES_MAX, Reader, Source, check_request,
     newest::RECORDS_MAX,
     nodes::{self, Answers},
-    scan::{self, Progress, Start, Step},
+    scan::{self, Progress, Step},
     selection::{Selection, has_text, timestamp},
 };
 use crate::{Inner, change::rejection::Rejection, reports::content};
@@ -80,22 +80,22 @@ pub async fn page(inner: &Inner, reader: &Reader, mut request: ReadAccessLogRequ
     if after.is_none() && !request.cursor.is_empty() {
         return Err(Rejection::at("cursor", "is not one that a search has returned"));
     }
-    let own = reader.owner(inner);
     let filter = request.filter.clone().unwrap_or_default();
     if filter.decision.is_empty() {
         // By these, an older node answers from its ring.
         request.newest = RECORDS_MAX;
         request.before = after.map(|after| timestamp(after.nanos.saturating_add((after.id > 0).into())));
     }
-    let start = Start { after: scan::encode(after), own: own.clone() };
+    let start = reader.start(Question::ReadRecords, scan::encode(after));
     let body = [request.encode_to_vec(), start.encode_to_vec()].concat();
     let answers = nodes::ask(inner, reader, Question::ReadRecords, &|_| Some(body.clone())).await?;
     let answers = answers.filtered_by(&filter, reader);
     let now = (inner.hooks.clock.wall)();
     let selection = Selection::new(filter.clone(), &reader.scope, now);
-    let again = match own {
-        Some(_) => Selection::new(filter, &reader.scope, now).owned_by(own),
-        None => Selection::again(filter, now),
+    let again = if reader.is_only_own() {
+        Selection::new(filter, &reader.scope, now).with_own(reader.own.clone())
+    } else {
+        Selection::again(filter, now)
     };
     let merge = Merge { reader: reader.clone(), request, after, selection, again };
     nodes::blocking(move || merge.page(answers)).await
@@ -141,8 +141,11 @@ impl Merge {
         for (node, progress) in &reports {
             warnings.extend(progress.warnings(&self.reader.name_of(*node), since));
         }
+        let is_own = self.reader.is_only_own();
         let response = ReadAccessLogResponse {
-            pages,
+            // Their positions count the bytes of everybody's records.
+            pages: if is_own { Vec::new() } else { pages },
+            is_own,
             warnings: nodes::distinct(warnings),
             records: records.into_iter().map(|(_, line)| line).collect(),
             cursor: BASE64_URL_SAFE_NO_PAD.encode(scan::encode(next)),

@@ -11,6 +11,7 @@ use octelium_api::{
     control::{AccessLogFilter, access_log_filter::View},
     descriptor,
     llm::catalog,
+    meta::ObjectReference,
     name::{API_SERVICE, canonical_service},
 };
 use octelium_records::access::{Owner, Term};
@@ -23,21 +24,57 @@ use super::{
 };
 use crate::reports::scope::Scope;
 
-/// A User who reads only their own records.
+/// The records of one User, or of one of its Credentials. The names are only for the index, which has no uids of those.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Own {
+pub struct OwnRecords {
     #[prost(string, tag = "1")]
-    pub uid: String,
-    /// Only for the index, which has no uids of Users.
+    pub user_uid: String,
     #[prost(string, tag = "2")]
-    pub name: String,
+    pub user_name: String,
+    /// Empty for all of the User's.
+    #[prost(string, tag = "3")]
+    pub key_uid: String,
+    #[prost(string, tag = "4")]
+    pub key_name: String,
+}
+
+impl OwnRecords {
+    pub fn of(user: &ObjectReference, key: Option<&ObjectReference>) -> Self {
+        let (key_uid, key_name) = key.map(|key| (key.uid.clone(), key.name.clone())).unwrap_or_default();
+        Self { user_uid: user.uid.clone(), user_name: user.name.clone(), key_uid, key_name }
+    }
+
+    fn has(&self, record: &Record<'_>) -> bool {
+        let is_of_key = self.key_uid.is_empty() || record.key_uid == self.key_uid;
+        !self.user_uid.is_empty() && record.user_uid == self.user_uid && is_of_key
+    }
+
+    /// A text that each of their lines has.
+    fn needle(&self) -> &str {
+        if self.key_uid.is_empty() { &self.user_uid } else { &self.key_uid }
+    }
+
+    fn term(&self) -> Term<'_> {
+        if self.key_uid.is_empty() { Term::User(&self.user_name) } else { Term::Key(&self.key_name) }
+    }
+}
+
+/// How much of a record a reader is shown, by the right that shows the most.
+#[derive(Clone, Copy, PartialEq)]
+enum Sight {
+    /// Its Service is in the reader's scope.
+    Whole,
+    /// It was made for one of the reader's teams.
+    OfTeam,
+    Own,
 }
 
 /// A filter, the scope of whoever asks, and the time at which it is applied.
 pub struct Selection {
     pub filter: AccessLogFilter,
     scope: Scope,
-    own: Option<Own>,
+    /// The records that are seen beside those in `scope`.
+    own: Option<OwnRecords>,
     /// In lower case. Lines without it aren't parsed.
     text: String,
     /// Like all times of a search, in nanoseconds of Unix time.
@@ -91,7 +128,7 @@ impl Selection {
         Self::new(AccessLogFilter { failed: false, since_milliseconds: 0, ..filter }, &Scope::All, now)
     }
 
-    pub fn owned_by(self, own: Option<Own>) -> Self {
+    pub fn with_own(self, own: Option<OwnRecords>) -> Self {
         Self { own, ..self }
     }
 
@@ -101,15 +138,30 @@ impl Selection {
     }
 
     pub fn is_limited(&self) -> bool {
-        self.scope != Scope::All || self.own.is_some()
+        self.scope != Scope::All
+    }
+
+    fn is_only_own(&self) -> bool {
+        self.own.is_some() && self.scope.is_empty()
+    }
+
+    /// `None` if the reader doesn't see it.
+    fn sight(&self, record: &Record<'_>) -> Option<Sight> {
+        if self.scope.has_team(record.namespace) {
+            Some(Sight::Whole)
+        } else if self.scope.has_team(record.team) {
+            Some(Sight::OfTeam)
+        } else {
+            self.own.as_ref().is_some_and(|own| own.has(record)).then_some(Sight::Own)
+        }
     }
 
     /// The line of a record that matches, as far as it may be seen.
     pub fn shown<'l>(&self, record: &Record<'_>, line: &'l [u8]) -> Cow<'l, [u8]> {
-        match self.scope.has_team(record.namespace) {
-            _ if self.own.is_some() => for_caller(line).into(),
-            true => without_foreign_limits(line, &self.scope),
-            false => abridged(line, &self.scope).into(),
+        match self.sight(record) {
+            Some(Sight::Whole) => without_foreign_limits(line, &self.scope),
+            Some(Sight::OfTeam) => abridged(line, &self.scope).into(),
+            Some(Sight::Own) | None => for_caller(line).into(),
         }
     }
 
@@ -122,21 +174,27 @@ impl Selection {
         !self.filter.task.is_empty() || self.filter.task_starts
     }
 
+    /// Whether the records that workers still hold are needed. `run` and `why` ask as soon as a call has ended.
+    pub fn needs_newest(&self) -> bool {
+        self.is_of_tasks() || self.is_only_own() && (self.filter.denied || self.filter.failed)
+    }
+
     fn is_of_caller(&self) -> bool {
         !self.filter.user.is_empty() || !self.filter.key.is_empty()
     }
 
     /// Rules out most lines that don't match, without parsing them.
     pub fn may_match(&self, line: &[u8]) -> bool {
-        let own = self.own.iter().map(|own| &own.uid);
         [&self.filter.decision, &self.filter.user, &self.filter.service, &self.filter.task, &self.filter.key]
             .into_iter()
-            .chain(own)
             .all(|it| has(line, it))
             && (!self.filter.task_starts || has(line, "\"expiresAt\":"))
             && match &self.scope {
                 Scope::All => has_text(line, &self.text),
-                Scope::Teams(teams) => teams.0.values().any(|uid| has(line, uid)),
+                Scope::Teams(teams) => {
+                    teams.0.values().any(|uid| has(line, uid))
+                        || self.own.as_ref().is_some_and(|own| has(line, own.needle()))
+                }
             }
     }
 
@@ -148,14 +206,10 @@ impl Selection {
     /// A filter looks only at what the reader is shown, or a match would tell the rest.
     pub fn matches(&self, record: &Record<'_>) -> bool {
         let AccessLogFilter { service, user, denied, failed, shadow, model, key, .. } = &self.filter;
-        let is_whole = self.own.is_none() && self.scope.has_team(record.namespace);
-        let is_visible = match &self.own {
-            Some(own) => !own.uid.is_empty() && record.user_uid == own.uid,
-            None => is_whole || self.scope.has_team(record.team),
-        };
+        let Some(sight) = self.sight(record) else { return false };
+        let is_whole = sight == Sight::Whole;
         let is_model = |name: &str| !name.is_empty() && catalog::matches(model, name);
-        is_visible
-            && self.is_in_view(record)
+        self.is_in_view(record, sight)
             && (service.is_empty() || record.service == service)
             && (user.is_empty() || record.user == user)
             && (key.is_empty() || record.key == key)
@@ -192,10 +246,10 @@ impl Selection {
         if is_specific { View::All } else { self.filter.view() }
     }
 
-    fn is_in_view(&self, record: &Record<'_>) -> bool {
+    fn is_in_view(&self, record: &Record<'_>, sight: Sight) -> bool {
         match (self.view(), record.service) {
             _ if self.is_of_tasks() && record.task.as_ref().is_some_and(|task| task.start.is_some()) => true,
-            (View::Unset | View::Traffic, "") if self.own.is_some() => false,
+            (View::Unset | View::Traffic, "") if sight == Sight::Own => false,
             _ if record.is_denied => true,
             (View::Unset, API_SERVICE) => false,
             (View::Traffic, API_SERVICE) => self.is_of_caller() && is_action(&record.path),
@@ -219,7 +273,6 @@ impl Selection {
             (!decision.is_empty()).then_some(Term::Id(decision)),
             (!service.is_empty()).then_some(Term::Service(service)),
             (!user.is_empty()).then_some(Term::User(user)),
-            self.own.as_ref().map(|own| Term::User(&own.name)),
             (!model.is_empty()).then_some(of_model),
             (!content.is_empty()).then_some(Term::ModelPrefix("")),
             (!self.filter.task.is_empty()).then_some(Term::Task(&self.filter.task)),
@@ -231,7 +284,9 @@ impl Selection {
         ];
         let mut all: Vec<_> = single.into_iter().flatten().map(|term| vec![term]).collect();
         if let Scope::Teams(teams) = &self.scope {
-            all.push(teams.0.values().map(|uid| Term::Team(uid)).collect());
+            all.push(
+                teams.0.values().map(|uid| Term::Team(uid)).chain(self.own.as_ref().map(OwnRecords::term)).collect(),
+            );
         }
         all.extend(self.hides_administration().then(|| vec![Term::Ordinary, Term::Denied]));
         all
@@ -241,9 +296,10 @@ impl Selection {
     pub fn concerns(&self, owner: Owner) -> bool {
         match (&self.scope, owner) {
             // These have the anonymous requests to teams' Services too.
-            (_, Owner::Anonymous) => self.own.is_none() && self.filter.user.is_empty() && !self.is_of_tasks(),
+            (_, Owner::Anonymous) => !self.is_only_own() && self.filter.user.is_empty() && !self.is_of_tasks(),
             (_, Owner::TEAMS) => true,
-            (Scope::Teams(teams), _) => teams.0.values().any(|uid| Owner::team(uid) == owner),
+            (_, Owner::Users) if self.own.is_some() => true,
+            (Scope::Teams(teams), _) if !self.is_only_own() => teams.0.values().any(|uid| Owner::team(uid) == owner),
             (_, Owner::Administration) => !self.hides_administration(),
             _ => true,
         }

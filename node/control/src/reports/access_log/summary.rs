@@ -13,7 +13,7 @@ use prost::Message;
 
 use super::{
     NO_RECORDS, PAGE_BYTES_MAX, Reader, Source, has_records, nodes,
-    scan::{self, Progress, Start, Step},
+    scan::{self, Progress, Step},
     selection::{self, Selection, timestamp},
 };
 use crate::{Inner, change::rejection::Rejection};
@@ -128,7 +128,7 @@ pub async fn of_all(
     loop {
         let question_for = |node| {
             let after = if answered.is_empty() { Vec::new() } else { unfinished.get(&node)?.next.clone() };
-            Some([&question[..], &Start { after, own: None }.encode_to_vec()].concat())
+            Some([&question[..], &reader.start(Question::SumRecords, after).encode_to_vec()].concat())
         };
         let answers =
             nodes::ask(inner, reader, Question::SumRecords, &question_for).await?.filtered_by(&filter, reader);

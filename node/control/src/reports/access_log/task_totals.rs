@@ -15,7 +15,7 @@ use prost::Message;
 
 use super::{
     PAGE_BYTES_MAX, Reader, Source, TaskRecord, nodes,
-    scan::{self, Progress, Start, Step},
+    scan::{self, Progress, Step},
     selection::Selection,
 };
 use crate::{Inner, change::rejection::Rejection};
@@ -94,7 +94,7 @@ pub(super) fn of_node(source: &dyn Source, selection: &Selection, after: Option<
 impl TaskTotals {
     /// `filter.task` is an ID.
     pub async fn read(inner: &Inner, reader: &Reader, filter: &AccessLogFilter) -> Result<Self, Rejection> {
-        let (question, own) = (filter.encode_to_vec(), reader.owner(inner));
+        let question = filter.encode_to_vec();
         let since = filter.since.map_or(0, |since| since.seconds.saturating_mul(1_000_000_000));
         let (mut all, mut bytes, began) = (Self::default(), 0, Instant::now());
         // Where each node goes on. In the first round, all are asked.
@@ -102,7 +102,7 @@ impl TaskTotals {
         loop {
             let question_for = |node| {
                 let after = if unfinished.is_empty() { Vec::new() } else { unfinished.get(&node)?.clone() };
-                Some([&question[..], &Start { after, own: own.clone() }.encode_to_vec()].concat())
+                Some([&question[..], &reader.start(Question::SumTask, after).encode_to_vec()].concat())
             };
             let answers = nodes::ask(inner, reader, Question::SumTask, &question_for).await?;
             all.warnings.extend(answers.warnings);

@@ -9,7 +9,7 @@ use octelium_consensus::{
     state::usage::{Labels, OTHER, Selection, Span, month_of},
 };
 
-use super::{excerpt::Excerpt, sight::Sight};
+use super::{excerpt::Excerpt, own::OwnRows, sight::Sight};
 use crate::{change::rejection::Rejection, reports::scope::Scope};
 
 const EPOCH: Date = Date::constant(1970, 1, 1);
@@ -98,8 +98,8 @@ pub(super) struct Query {
     pub target_columns: Option<[usize; 3]>,
     pub excerpt: Excerpt,
     pub scope: Scope,
-    /// Leaves out the namesakes of the User that is asked for.
-    pub user_uid: Option<String>,
+    /// The rows that are seen beside those in `scope`.
+    pub own: Option<OwnRows>,
     /// Tells which Namespaces are teams.
     pub state: Arc<State>,
 }
@@ -145,7 +145,7 @@ impl Query {
             is_paged: request.is_paged,
             excerpt: Excerpt::new(request)?,
             scope: Scope::All,
-            user_uid: None,
+            own: None,
             state: Arc::default(),
         })
     }
@@ -180,39 +180,42 @@ impl Query {
         match (name.or(payer), of_filter(Column::Team), &self.scope) {
             (Some(name), ..) => vec![name.to_owned()],
             (None, Some(team), _) => of_team(team).into(),
-            (None, None, Scope::Teams(teams)) => teams.iter().flat_map(|team| of_team(team)).collect(),
+            (None, None, Scope::Teams(teams)) => {
+                teams.iter().flat_map(|team| of_team(team)).chain(self.own.iter().map(|own| own.user.clone())).collect()
+            }
             (None, None, Scope::All) => Vec::new(),
         }
     }
 
-    /// The name of the User who asks for their own usage.
+    /// The name of the caller's User, if it sees only its own usage.
     pub fn only_user(&self) -> Option<&str> {
-        let (_, name) = self.filters.iter().find(|(column, _)| *column == Column::User)?;
-        self.user_uid.is_some().then_some(name.as_str())
+        self.own.as_ref().filter(|_| self.scope.is_empty()).map(|own| own.user.as_str())
     }
 
-    /// What may be seen of a row. At a Service of others, a team sees neither the provider nor its members' Groups.
+    /// What may be seen of a row. At a Service of others, nobody sees the provider, and a team doesn't see its members' Groups.
     pub fn within_scope<'a>(&self, labels: &'a Labels) -> Option<Cow<'a, Labels>> {
-        Some(match Sight::of(labels, &self.scope, &self.state)? {
-            Sight::Whole => Cow::Borrowed(labels),
-            // This provider only tells an operation from a model.
-            Sight::AsPayer if labels.operation().is_some() => {
-                Cow::Owned(Labels { groups: Vec::new(), ..labels.clone() })
-            }
-            Sight::AsPayer => Cow::Owned(Labels { provider: String::new(), groups: Vec::new(), ..labels.clone() }),
-        })
+        let shows_groups = match Sight::of(labels, &self.scope, &self.state) {
+            Some(Sight::Whole) => return Some(Cow::Borrowed(labels)),
+            Some(Sight::AsPayer) => false,
+            None => self.own.as_ref().filter(|own| own.has(labels))?.shows_groups(),
+        };
+
+        let mut seen = labels.clone();
+        // An operation's provider only tells it from a model.
+        if labels.operation().is_none() {
+            seen.provider.clear();
+        }
+        if !shows_groups {
+            seen.groups.clear();
+        }
+        Some(Cow::Owned(seen))
     }
 
     pub fn selects(&self, labels: &Labels) -> bool {
-        let is_namesake = self.user_uid.as_ref().is_some_and(|uid| *uid != labels.user_uid);
-        // A person's own usage by model has only calls to models.
-        let lacks_model = self.user_uid.is_some() && self.by.contains(&Column::Model) && labels.operation().is_some();
-        !is_namesake
-            && !lacks_model
-            && self.filters.iter().all(|(column, wanted)| match column {
-                Column::Group => labels.groups.contains(wanted),
-                _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,
-            })
+        self.filters.iter().all(|(column, wanted)| match column {
+            Column::Group => labels.groups.contains(wanted),
+            _ => column.cell(labels, Span::Day, "", &self.state) == *wanted,
+        })
     }
 
     /// The Groups under which a selected row is listed. There is at least one, which may be empty.
