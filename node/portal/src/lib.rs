@@ -37,7 +37,7 @@ pub use pages::{
 use self::{
     pages::{
         account, apis, approvals, approve, calls, connect, consent, factors, invite, keys, login, logout, notice,
-        playground, service,
+        playground, service, usage,
     },
     visit::Visit,
 };
@@ -137,7 +137,7 @@ async fn route(visit: &mut Visit) -> Outcome {
         GET "/tasks" => "portal" pages::tasks::show,
         POST "/tasks" => "portal" pages::tasks::act,
         GET "/calls" => "portal" calls::show,
-        GET "/usage" => "portal" account::usage,
+        GET "/usage" => "portal" usage::show,
         GET "/keys" => "portal" keys::list,
         POST "/keys" => "key" keys::create,
         POST "/keys/delete" => "key" keys::delete,

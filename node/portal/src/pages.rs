@@ -19,3 +19,4 @@ pub mod playground;
 pub mod service;
 pub mod tasks;
 mod terms;
+pub mod usage;

@@ -6,7 +6,6 @@ mod address;
 mod approval;
 mod back_channel;
 mod browser;
-mod budgets;
 mod cached;
 mod check;
 mod codes;
@@ -33,7 +32,6 @@ mod rules;
 pub mod snippets;
 mod spent;
 mod subject_tokens;
-mod terms;
 mod urgent;
 
 use std::sync::Arc;
@@ -49,19 +47,16 @@ pub use self::{
     address::Address,
     approval::Callback,
     browser::{Browser, LoggedIn},
-    budgets::{Allowance, Entitlements, Sharers},
     codes::TotpOffer,
     console::{Borrowed, CallingToken},
     device_code::DeviceRequest,
     documentation::{Documentation, Place, has_public_documentation},
     factors::{Factor, Registered},
     issuers::{Asserted, KubernetesApi, TokenRefusal},
-    offers::{Model, ModelMode, OwnAuthority, Protocol},
-    overview::Usage,
+    offers::{OwnAuthority, Protocol},
     passkeys::Challenge,
     provider::{Attempt, Begin, Finished, ProviderResponse},
     refusal::{Reason, Refusal},
-    terms::{Counted, ServiceTerms, Terms},
 };
 pub(crate) use self::{
     device_code::{Polled, occupancy},

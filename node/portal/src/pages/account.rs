@@ -1,27 +1,22 @@
-//! A person's Services, Sessions and usage.
+//! A person's Services and Sessions.
 
 use askama::Template;
 use octelium_actors::{login::last_used_unix, router::Route};
-use octelium_api::{
-    caching::Caching,
-    control,
-    core::{Credential, Session, service::spec::Mode, session::status::authentication::info::Aal},
-};
-use octelium_control::login::{Address, Entitlements};
+use octelium_api::core::{Session, service::spec::Mode, session::status::authentication::info::Aal};
+use octelium_control::login::Address;
 
-use super::{apis, budgets, paging::Paging, service, terms};
+use super::{apis, paging::Paging, service};
 use crate::{
     Outcome,
     flow::Flow,
     page::{self, Frame},
     visit::Visit,
-    words::{self, Dollars},
+    words,
 };
 
 /// As many as the style sheet has.
 const HUES: usize = 7;
 const CARDS_PER_PAGE: usize = 100;
-const TERMS_PER_PAGE: usize = 25;
 const SEARCH_BYTES_MAX: usize = 800;
 
 #[derive(Template)]
@@ -77,60 +72,6 @@ struct SessionRow {
     began: String,
     used: String,
     expires: String,
-}
-
-#[derive(Template)]
-#[template(path = "usage.html")]
-struct Usage {
-    frame: Frame,
-    month: String,
-    is_current: bool,
-    /// Whether the person may call models, or has.
-    has_models: bool,
-    /// Whether any of their requests can cost money.
-    has_cost: bool,
-    /// `None` if no request was counted.
-    total: Option<UsageRow>,
-    /// By model.
-    rows: Vec<UsageRow>,
-    breakdowns: Vec<Breakdown>,
-    budgets: Vec<budgets::Row>,
-    services: Vec<terms::Row>,
-    paging: Paging,
-    /// The labels of the keys that have a rate limit, each with its rate.
-    key_rates: Vec<(String, String)>,
-}
-
-/// All counted requests, by day or by key.
-struct Breakdown {
-    /// In lower case.
-    noun: &'static str,
-    heading: &'static str,
-    rows: Vec<BreakdownRow>,
-    is_cut: bool,
-}
-
-struct BreakdownRow {
-    name: String,
-    /// Empty for a day.
-    service: String,
-    requests: String,
-    cost: String,
-}
-
-struct UsageRow {
-    service: String,
-    model: String,
-    requests: String,
-    input: String,
-    /// The hit rate and the saving, if a provider's cache was used.
-    caching: String,
-    output: String,
-    cost: String,
-    /// What the cost lacks, and how much of it is estimated.
-    notes: Vec<String>,
-    /// Empty unless it is a Group or a team.
-    payer: String,
 }
 
 fn label(route: &Route) -> &str {
@@ -244,94 +185,4 @@ pub(crate) async fn end_sessions(visit: &mut Visit) -> Outcome {
     }
     visit.log_out();
     Ok(page::redirect("/logout"))
-}
-
-fn usage_row(usage: &control::Usage, money: Dollars) -> UsageRow {
-    let name = |index: usize| usage.names.get(index).map_or("", String::as_str);
-    let estimated =
-        (usage.estimated_micro_dollars > 0).then(|| format!("{} estimated", money.text(usage.estimated_micro_dollars)));
-    let unpriced = (1..usage.requests)
-        .contains(&usage.unpriced_requests)
-        .then(|| format!("{} of the requests unpriced", words::number(usage.unpriced_requests)));
-    UsageRow {
-        notes: estimated.into_iter().chain(unpriced).collect(),
-        payer: match name(2).strip_prefix(octelium_api::usage::TEAM_PAYER) {
-            Some(team) => format!("team {team}"),
-            None => Some(name(2)).filter(|payer| !payer.contains([':', '('])).unwrap_or_default().to_owned(),
-        },
-        service: words::service(name(0)).to_owned(),
-        model: name(1).to_owned(),
-        requests: words::number(usage.requests),
-        input: words::number(usage.input_tokens),
-        caching: Caching::from(usage).words(|amount| money.text(amount)),
-        output: words::number(usage.output_tokens),
-        cost: cost(usage, money),
-    }
-}
-
-fn cost(usage: &control::Usage, money: Dollars) -> String {
-    if usage.unpriced_requests >= usage.requests.max(1) {
-        "unpriced".to_owned()
-    } else {
-        money.text(usage.micro_dollars)
-    }
-}
-
-/// `label` gives the text for a row's first name. A second one is its Service.
-fn breakdown_rows(rows: &[control::Usage], label: impl Fn(&str) -> String) -> Vec<BreakdownRow> {
-    let money = Dollars::fitting(rows.iter().map(|row| row.micro_dollars));
-    let row = |usage: &control::Usage| BreakdownRow {
-        name: label(usage.names.first().map_or("", String::as_str)),
-        service: usage.names.get(1).map_or("", |name| words::service(name)).to_owned(),
-        requests: words::number(usage.requests),
-        cost: cost(usage, money),
-    };
-    rows.iter().map(row).collect()
-}
-
-/// Only the person's own keys give labels, since somebody else's may have the name of a deleted one.
-fn key_label(keys: &[Credential], name: &str) -> String {
-    let metadata = keys.iter().filter_map(|key| key.metadata.as_ref()).find(|metadata| metadata.name == name);
-    match metadata.map(|metadata| &metadata.display_name).filter(|label| !label.is_empty()) {
-        Some(label) => label.clone(),
-        None if name.is_empty() => "Without a key".to_owned(),
-        None => name.to_owned(),
-    }
-}
-
-pub(crate) async fn usage(visit: &mut Visit) -> Outcome {
-    let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to("/usage")) };
-    let usage = visit.logins.usage(&session).await?;
-    let Entitlements { budgets, services, has_models } = usage.entitlements;
-    let has_price = services.iter().flat_map(|service| &service.terms).any(|terms| terms.price.is_some());
-    let paging = Paging::of(visit, services.len(), TERMS_PER_PAGE, |to| format!("/usage?page={to}"));
-
-    let keys = visit.logins.keys(&session);
-    let key_rate = |key: &Credential| {
-        let rate = Some(&key.spec.as_ref()?.rate_limit).filter(|rate| !rate.is_empty())?;
-        Some((key_label(&keys, &key.metadata.as_ref()?.name), rate.clone()))
-    };
-    let mut days = breakdown_rows(&usage.by_day, str::to_owned);
-    days.reverse();
-    let by_day = Breakdown { noun: "day", heading: "Day", rows: days, is_cut: false };
-    let of_keys = breakdown_rows(&usage.by_key, |name| key_label(&keys, name));
-    let by_key = Breakdown { noun: "key", heading: "Key", rows: of_keys, is_cut: usage.has_more_keys };
-
-    let money = Dollars::fitting(usage.by_model.iter().map(|row| row.micro_dollars));
-    let total_money = Dollars::fitting([usage.total.micro_dollars]);
-    let page = Usage {
-        frame: Frame::tab(visit, "Usage", "/usage"),
-        is_current: usage.is_current,
-        has_models: has_models || !usage.by_model.is_empty(),
-        has_cost: has_price || usage.total.micro_dollars > 0 || !usage.by_model.is_empty(),
-        total: (usage.total.requests > 0).then(|| usage_row(&usage.total, total_money)),
-        rows: usage.by_model.iter().map(|row| usage_row(row, money)).collect(),
-        breakdowns: [by_key, by_day].into_iter().filter(|breakdown| !breakdown.rows.is_empty()).collect(),
-        budgets: budgets::rows(budgets),
-        services: paging.shown(&services).iter().map(terms::row).collect(),
-        paging,
-        key_rates: keys.iter().filter_map(key_rate).collect(),
-        month: usage.month,
-    };
-    Ok(page::show(visit, &page))
 }

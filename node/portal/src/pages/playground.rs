@@ -108,7 +108,7 @@ async fn bench(visit: &Visit, chosen: &str) -> Result<Option<Bench>, Refusal> {
     let asked = visit.parameter(if wants_tools { "tool" } else { "model" }).unwrap_or_default();
     let definition = tools.iter().find(|tool| text(tool, "name") == asked).or(tools.first());
     let models = models.iter().filter(|model| can_chat(model));
-    let model = models.clone().min_by_key(|model| (model.name != asked, model.rates.is_none()));
+    let model = models.clone().min_by_key(|model| (model.name != asked, model.price.is_none()));
     let chosen = definition.map(|tool| text(tool, "name")).or(model.map(|model| model.name.as_str()));
     let all = models.map(|model| model.name.as_str()).chain(tools.iter().map(|tool| text(tool, "name")));
     let (names, is_cut) = menu(all.map(|name| (name, name)), chosen.unwrap_or_default());

@@ -3,9 +3,12 @@
 use askama::Template;
 use http::{HeaderValue, StatusCode, header};
 use octelium_actors::router::Access;
-use octelium_api::name;
+use octelium_api::{
+    control::{OfferedModel, offered_model::Mode as ModelMode},
+    name,
+};
 use octelium_control::login::{
-    Address, Model, ModelMode, Reason, Refusal,
+    Address, Reason, Refusal,
     snippets::{self, Snippet},
 };
 use octelium_openapi::visible;
@@ -56,7 +59,7 @@ pub fn target(visit: &Visit, service: &str) -> Result<Option<Target>, Refusal> {
 /// What a Service has for the visitor.
 #[derive(Default)]
 pub struct Offer {
-    pub models: Vec<Model>,
+    pub models: Vec<OfferedModel>,
     pub tools: Vec<Value>,
     pub obstacle: Option<Obstacle>,
 }
@@ -100,8 +103,8 @@ pub fn text<'a>(tool: &'a Value, member: &str) -> &'a str {
     tool[member].as_str().unwrap_or_default()
 }
 
-pub fn can_chat(model: &Model) -> bool {
-    matches!(model.mode, ModelMode::Chat | ModelMode::Unknown)
+pub fn can_chat(model: &OfferedModel) -> bool {
+    matches!(model.mode(), ModelMode::Chat | ModelMode::Unset)
 }
 
 #[derive(Template)]
@@ -150,19 +153,24 @@ struct Row {
     example: String,
 }
 
-fn model_rows(models: &[&Model], service: &str, search: &str) -> Vec<Row> {
+/// The prices of input and of output.
+fn rates(model: &OfferedModel) -> Option<[u64; 2]> {
+    model.price.map(|price| [price.input_micro_dollars, price.output_micro_dollars])
+}
+
+fn model_rows(models: &[&OfferedModel], service: &str, search: &str) -> Vec<Row> {
     // Prices aren't rounded to cents, so their fractions of one decide.
-    let money = Dollars::fitting(models.iter().filter_map(|model| model.rates).flatten().map(|rate| rate % 10_000));
-    let row = |model: &&Model| {
-        let rate = |index: usize| model.rates.map_or_else(|| "unknown".to_owned(), |rates| money.text(rates[index]));
-        let context = model.context.map_or_else(|| "unknown".to_owned(), |tokens| words::number(tokens.into()));
+    let money = Dollars::fitting(models.iter().filter_map(|model| rates(model)).flatten().map(|rate| rate % 10_000));
+    let row = |model: &&OfferedModel| {
+        let rate = |index: usize| rates(model).map_or_else(|| "unknown".to_owned(), |rates| money.text(rates[index]));
+        let context = model.context_tokens.map_or_else(|| "unknown".to_owned(), |tokens| words::number(tokens.into()));
         let notes = [
-            (model.mode == ModelMode::Embedding, "For embeddings"),
-            (model.mode == ModelMode::Other, "Not for chats"),
-            (model.has_other_rates, "The price depends on which provider answers"),
+            (model.mode() == ModelMode::Embedding, "For embeddings"),
+            (model.mode() == ModelMode::Other, "Not for chats"),
+            (model.has_other_prices, "The price depends on which provider answers"),
         ];
         let chosen = ("model", model.name.as_str());
-        let has_example = model.mode != ModelMode::Other && snippets::can_name(&model.name);
+        let has_example = model.mode() != ModelMode::Other && snippets::can_name(&model.name);
         Row {
             name: visible(&model.name).into_owned(),
             about: notes.iter().filter(|(holds, _)| *holds).map(|(_, note)| *note).collect::<Vec<_>>().join(" · "),
@@ -188,9 +196,9 @@ fn tool_row(tool: &Value, service: &str) -> Row {
 }
 
 /// The model that the query asks for, or else the first that is known to chat.
-fn example<'a>(models: &'a [Model], asked: &str) -> Option<&'a Model> {
-    let usable = models.iter().filter(|model| model.mode != ModelMode::Other && snippets::can_name(&model.name));
-    usable.min_by_key(|model| (model.name != asked, !can_chat(model), model.rates.is_none()))
+fn example<'a>(models: &'a [OfferedModel], asked: &str) -> Option<&'a OfferedModel> {
+    let usable = models.iter().filter(|model| model.mode() != ModelMode::Other && snippets::can_name(&model.name));
+    usable.min_by_key(|model| (model.name != asked, !can_chat(model), model.price.is_none()))
 }
 
 /// The CA that callers of a host must trust, if it is the cluster's own.

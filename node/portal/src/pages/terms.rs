@@ -1,7 +1,12 @@
 //! The Services on a person's page of usage: their prices and rate limits, and whether requests to them are counted.
 
-use octelium_api::usage::dollars;
-use octelium_control::login::{Counted, ServiceTerms, Terms};
+use octelium_api::{
+    control::{
+        ServiceTerms,
+        service_terms::{Counted, Terms},
+    },
+    usage::dollars,
+};
 
 use super::service;
 use crate::words;
@@ -16,9 +21,9 @@ pub struct Row {
     pub caveat: &'static str,
 }
 
-fn line(Terms { path, price, rate }: &Terms) -> String {
+fn line(Terms { path, micro_dollars, rate }: &Terms) -> String {
     let mut parts = Vec::new();
-    parts.extend(price.map(|price| format!("${} for each request", dollars(price))));
+    parts.extend(micro_dollars.map(|price| format!("${} for each request", dollars(price))));
     if !rate.is_empty() {
         parts.push(format!("rate limit {rate}"));
     }
@@ -31,8 +36,8 @@ pub fn row(offer: &ServiceTerms) -> Row {
         name: words::service(&offer.name).to_owned(),
         path: service::path(&offer.name),
         lines: offer.terms.iter().map(line).collect(),
-        caveat: match offer.counted {
-            Counted::All => "",
+        caveat: match offer.counted() {
+            Counted::All | Counted::Unset => "",
             Counted::Partly => "Requests to it are counted only where a budget covers them.",
             Counted::Nothing => "Requests to it are not counted, so they are missing from this page.",
         },

@@ -3,33 +3,17 @@
 use std::sync::Arc;
 
 use octelium_actors::{
-    router::{EffectiveConfig, Route, models::Target},
+    router::{EffectiveConfig, Route},
     sessions::SessionEntry,
 };
-pub use octelium_llm::{Protocol, model::Mode as ModelMode};
-use octelium_llm::{
-    model::Facts,
-    price::{Kind, Options},
-};
+use octelium_api::control::OfferedModel;
+pub use octelium_llm::Protocol;
 
 use super::{Logins, Reason, Refusal};
-use crate::{Control, identity::caller_view::CallerView};
+use crate::{Control, identity::caller_view::CallerView, reports::offered_models};
 
 /// Returns the cluster's CA in PEM, if that signs the certificate of this host.
 pub type OwnAuthority = Box<dyn Fn(&Control, &str) -> Option<String> + Send + Sync>;
-
-/// A name that callers ask for, as its first target serves it.
-#[derive(Default)]
-pub struct Model {
-    pub name: String,
-    pub mode: ModelMode,
-    /// For a million tokens of input and of output, in millionths of a dollar. `None` if unknown, or not sold by tokens.
-    pub rates: Option<[u64; 2]>,
-    /// Whether another of its targets has other rates.
-    pub has_other_rates: bool,
-    /// The most tokens of input.
-    pub context: Option<u32>,
-}
 
 impl Logins {
     /// A public Service in the person's list. Any other isn't found.
@@ -46,26 +30,9 @@ impl Logins {
         route: Arc<Route>,
         config: Option<Arc<EffectiveConfig>>,
         names: Vec<String>,
-    ) -> Result<Vec<Model>, Refusal> {
+    ) -> Result<Vec<OfferedModel>, Refusal> {
         let now = self.now_unix();
-        let describe = move |name: String| {
-            let found = config.as_ref().and_then(|config| config.models.as_ref()?.find(&name));
-            let (Some(found), Some(service)) = (found, &route.llm) else { return Model { name, ..Model::default() } };
-            let look_up = |target: &Arc<Target>| -> (Option<[u64; 2]>, Facts) {
-                let found = target.look_up(&target.model_for(&name), &service.prices);
-                let price = found.price.as_ref().map(|(price, _)| price.at(now)).filter(|price| !price.is_by_unit());
-                (
-                    price.map(|price| [Kind::Input, Kind::Output].map(|kind| price.rate(kind, 1, Options::default()))),
-                    found.facts,
-                )
-            };
-            let mut all: Vec<_> = found.targets.iter().collect();
-            all.sort_by_key(|target| target.is_standby);
-            let all: Vec<_> = all.into_iter().map(look_up).collect();
-            let (rates, facts) = all.first().copied().unwrap_or_default();
-            let has_other_rates = all.iter().any(|(other, _)| *other != rates);
-            Model { name, mode: facts.mode, rates, has_other_rates, context: facts.input_max }
-        };
+        let describe = move |name| offered_models::describe(&route, config.as_deref(), name, now);
         let listing = self.0.one_listing(move || names.into_iter().map(describe).collect());
         listing.await.map_err(|status| Reason::Unavailable.because(status.message()))
     }

@@ -4,13 +4,16 @@
 //! The settings of coding agents are those of `docs/src/coding-agents.md`.
 
 use octelium_actors::router::{Access, Route};
-use octelium_api::core::service::spec::Mode;
+use octelium_api::{
+    control::{OfferedModel, offered_model::Mode as ModelMode},
+    core::service::spec::Mode,
+};
 use octelium_mcp::{Version, meta};
 use octelium_openapi::visible;
 use serde_json::{Value, json};
 use url::form_urlencoded::byte_serialize;
 
-use super::{Address, Model, ModelMode, Protocol};
+use super::{Address, Protocol};
 
 const BEARER: &str = "Authorization: Bearer";
 
@@ -50,12 +53,12 @@ fn pretty(json: &Value) -> String {
 }
 
 /// `list` says whether they are for `models`, for `tools`, or else for an A2A agent or a plain API.
-pub fn of(route: &Route, address: &Address, list: &str, model: Option<&Model>) -> Vec<Snippet> {
+pub fn of(route: &Route, address: &Address, list: &str, model: Option<&OfferedModel>) -> Vec<Snippet> {
     let writer = Writer { route, address, has_key: route.access == Access::Session };
     match (list, &address.mcp, &address.api) {
         ("models", ..) => {
             let name = model.map_or("MODEL", |model| &model.name);
-            let embeds = model.is_some_and(|model| model.mode == ModelMode::Embedding);
+            let embeds = model.is_some_and(|model| model.mode() == ModelMode::Embedding);
             let agents = if embeds { Vec::new() } else { writer.agents(name) };
             writer.sdks(name, embeds).into_iter().chain(agents).collect()
         }

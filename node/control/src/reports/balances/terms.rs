@@ -1,8 +1,9 @@
-//! What a person's requests to a Service cost, and how fast they may come.
+//! What a caller's requests to a Service cost, and how fast they may come.
 
 use octelium_actors::{access, context_of, router::Route, sessions::SessionEntry};
 use octelium_api::{
     Kind, Object,
+    control::service_terms::Terms,
     core::service::{Spec, spec::Mode},
     duration,
     long_form::rate_limit,
@@ -10,44 +11,17 @@ use octelium_api::{
 use octelium_llm::price::parse_dollars;
 use octelium_policy::{Context, OwnedRequest, Unknown};
 
-use super::budgets::Moment;
+use crate::reports::budgets::Moment;
 
 /// The parts of a request that a route's path doesn't tell.
 const UNKNOWN: [&str; 10] =
     ["address", "host", "transport", "query", "parameters", "headers", "size", "body", "route", "openapi"];
 
-/// A Service that the person may call.
-pub struct ServiceTerms {
-    /// Its full name.
-    pub name: String,
-    pub counted: Counted,
-    pub terms: Vec<Terms>,
-}
-
-/// Which of a person's requests to a Service are in their usage.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Counted {
-    All,
-    /// Those that a Budget covers, such as that of one key.
-    Partly,
-    Nothing,
-}
-
-/// The price and the rate limit of a Service, or of one of its routes. It has at least one of them.
-pub struct Terms {
-    /// That of the route; empty for the Service.
-    pub path: String,
-    /// For each request, in millionths of a dollar.
-    pub price: Option<u64>,
-    /// Like `100/minute`, or empty.
-    pub rate: String,
-}
-
-impl Terms {
-    fn new(path: &str, price: &str, rate: &str) -> Option<Self> {
-        let price = parse_dollars(price);
-        (price.is_some() || !rate.is_empty()).then(|| Self { path: path.to_owned(), price, rate: rate.to_owned() })
-    }
+/// `None` if there is neither a price nor a rate limit.
+fn written(path: &str, price: &str, rate: &str) -> Option<Terms> {
+    let micro_dollars = parse_dollars(price);
+    let is_any = micro_dollars.is_some() || !rate.is_empty();
+    is_any.then(|| Terms { path: path.to_owned(), micro_dollars, rate: rate.to_owned() })
 }
 
 fn per_second(rate: &str) -> f64 {
@@ -64,9 +38,9 @@ impl Moment {
         let Some(first) = sessions.first() else { return Vec::new() };
 
         let guarded = spec.routes.iter().filter(|it| !it.is_anonymous);
-        let of_routes = guarded.filter_map(|it| Terms::new(&it.path, &it.price, &it.rate_limit));
+        let of_routes = guarded.filter_map(|it| written(&it.path, &it.price, &it.rate_limit));
         let reached = of_routes.filter(|it| sessions.iter().any(|session| self.could_call(route, session, &it.path)));
-        Terms::new("", &spec.price, self.rate(route, spec, first)).into_iter().chain(reached).collect()
+        written("", &spec.price, self.rate(route, spec, first)).into_iter().chain(reached).collect()
     }
 
     /// The highest rate of the User's Groups, or else the Service's, or else its Namespace's.
