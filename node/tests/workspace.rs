@@ -22,7 +22,7 @@ use serde_json::Value;
 
 /// Each package's place, and the packages of the workspace that it may know, its tests included.
 /// A new arrow is a decision: it is drawn in `docs/src/architecture.md` and entered here.
-const ROOMS: [(&str, &[&str]); 41] = [
+const ROOMS: [(&str, &[&str]); 42] = [
     (".ci/wrap-up", &[]),
     ("actors", &["api", "consensus", "guard", "http", "llm", "mcp", "openapi", "plugins", "policy"]),
     ("api", &["catalog", "wire"]),
@@ -35,6 +35,7 @@ const ROOMS: [(&str, &[&str]); 41] = [
     ("api/formats/http", &[]),
     ("api/formats/json", &[]),
     ("api/formats/llm", &["catalog", "json"]),
+    ("api/formats/markdown", &[]),
     ("api/formats/mcp", &["json"]),
     ("api/formats/openapi", &[]),
     ("api/formats/translate", &["llm"]),
@@ -143,6 +144,7 @@ const ROOMS: [(&str, &[&str]); 41] = [
             "http2",
             "json",
             "llm",
+            "markdown",
             "mcp",
             "openapi",
             "platform",

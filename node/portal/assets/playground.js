@@ -1,6 +1,8 @@
 // Sends the playground's calls, and shows their answers as they arrive. What a model or tool says is only ever inserted as text.
 "use strict";
 
+/* global Answer -- from markdown.js */
+
 /**
  * The last line of an answer.
  * @typedef {object} PlaygroundEnd
@@ -61,7 +63,7 @@
   const addTurn = (className, speaker, text) => {
     const turn = add(find("turns"), "div", `turn ${className}`);
     add(turn, "small", "", speaker);
-    return { turn, said: add(turn, "p", "said", text) };
+    return { turn, said: add(turn, "div", "said", text) };
   };
 
   /**
@@ -89,10 +91,10 @@
    * Makes a call. Returns how it ended.
    * @param {URLSearchParams} body
    * @param {AbortSignal} signal
-   * @param {(text: string) => void} onText
+   * @param {(event: { text?: string, markdown?: MarkdownUpdate }) => void} onSaid
    * @returns {Promise<PlaygroundEnd>}
    */
-  const request = async (body, signal, onText) => {
+  const request = async (body, signal, onSaid) => {
     let id = "";
     try {
       const response = await fetch("/playground", { method: "POST", body, signal });
@@ -110,7 +112,7 @@
         for (const event of lines.filter(Boolean).map((line) => JSON.parse(line))) {
           id = event.id ?? id;
           end = event.end ?? end;
-          if (event.text) onText(event.text);
+          if (event.text || event.markdown) onSaid(event);
         }
       }
       if (end) return end;
@@ -121,7 +123,7 @@
   };
 
   /**
-   * Sends the form with more fields, and fills a turn with the answer.
+   * Sends the form with more fields, and fills a turn with the answer. Returns that as it was written.
    * @param {ReturnType<typeof addTurn>} answer
    * @param {string[][]} fields
    */
@@ -142,11 +144,14 @@
     };
     running = new AbortController();
     setBusy(true);
-    const end = await request(new URLSearchParams([...own, ...fields]), running.signal, (text) => follow(() => said.append(text)));
+    const answer = new Answer(said);
+    const end = await request(new URLSearchParams([...own, ...fields]), running.signal, ({ text = "", markdown }) =>
+      follow(() => (markdown ? answer.format(markdown) : answer.append(text))),
+    );
     running = undefined;
     setBusy(false);
     follow(() => showEnd(turn, end));
-    return end;
+    return answer.text;
   };
 
   const setUpChat = () => {
@@ -177,8 +182,7 @@
       const answer = addTurn("", chosen);
       message.value = "";
       scrollTo(0, document.documentElement.scrollHeight);
-      await play(answer, [["model", chosen], ...[...earlier, text].map((turn) => ["turn", turn])]);
-      const said = answer.said.textContent ?? "";
+      const said = await play(answer, [["model", chosen], ...[...earlier, text].map((turn) => ["turn", turn])]);
       // An unanswered message can be sent again unchanged, as an approval needs it.
       if (said.trim()) earlier.push(text, said);
       else if (earlier === turns) message.value ||= text;

@@ -7,7 +7,7 @@ use http::{HeaderValue, header};
 
 use crate::Response;
 
-const ASSETS: [(&str, &str, &str); 7] = [
+const ASSETS: [(&str, &str, &str); 8] = [
     (
         "/assets/portal.css",
         "text/css; charset=utf-8",
@@ -17,7 +17,12 @@ const ASSETS: [(&str, &str, &str); 7] = [
             include_str!("../assets/tasks.css")
         ),
     ),
-    ("/assets/playground.js", "text/javascript; charset=utf-8", include_str!("../assets/playground.js")),
+    ("/assets/playground.css", "text/css; charset=utf-8", include_str!("../assets/playground.css")),
+    (
+        "/assets/playground.js",
+        "text/javascript; charset=utf-8",
+        concat!(include_str!("../assets/markdown.js"), include_str!("../assets/playground.js")),
+    ),
     ("/assets/portal.js", "text/javascript; charset=utf-8", include_str!("../assets/portal.js")),
     (
         "/assets/console.css",

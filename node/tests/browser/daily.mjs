@@ -58,7 +58,7 @@ await step("the administrator adds a provider, sets a budget, chats and is warne
   await admin.sees("Delivered");
   await admin.task("Set a budget", { "For": ["user"], "Name": "admin", "Amount": "1" }, "Set the budget", "kind: Budget");
   await admin.chat("ai", "custom/small", `Say ${MARKUP}`);
-  assert.equal(await admin.page.locator("#turns .said").last().innerText(), MARKUP);
+  assert.equal(await admin.page.locator("#turns .said").last().innerText(), MARKUP.replace("![pixel](/pixel.png)", "[Image: pixel]"));
   await audit(admin.page);
   await admin.openCall();
   await admin.sees(`Say ${MARKUP}`);

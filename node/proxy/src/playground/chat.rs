@@ -13,6 +13,7 @@ use octelium_actors::{
 };
 use octelium_http::{Body, BodyError, Headers, Response, Source};
 use octelium_llm::{Framing, Position, Protocol};
+use octelium_markdown::Document;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -147,7 +148,11 @@ impl Visitor<'_> {
         let (response, ending) = self.send(Method::POST, &target, &headers(protocol), Some(&body)).await;
         if !(response.status.is_success() && response.headers.is_live()) {
             let lines = match self.read(response, &ending).await {
-                Ok(json) => report::text(&text_in(&json)) + &report::end(&ending, None),
+                Ok(json) => {
+                    let text = text_in(&json);
+                    let markdown = report::markdown(Document::default().push(&text));
+                    [report::text(&text), markdown, report::end(&ending, None)].concat()
+                }
                 Err(problem) => report::end(&ending, Some(problem)),
             };
             return report::response(Body::full(lines));
@@ -160,6 +165,7 @@ impl Visitor<'_> {
             position: Position::start(framing),
             event: Vec::new(),
             text_bytes: 0,
+            document: Document::default(),
             error: None,
             ending,
             _place: self.place,
@@ -178,6 +184,7 @@ struct Stream {
     /// What has arrived of the next event.
     event: Vec<u8>,
     text_bytes: usize,
+    document: Document,
     /// That of the first event which has one.
     error: Option<String>,
     ending: Ending,
@@ -193,6 +200,7 @@ impl Stream {
             let text = text_in(&json);
             self.text_bytes += text.len();
             self.lines += &report::text(&text);
+            self.lines += &report::markdown(self.document.push(&text));
             self.error = self.error.take().or_else(|| report::error_in(&json).map(str::to_owned));
             self.event.clear();
             self.position = Position::start(self.framing);
@@ -206,6 +214,7 @@ impl Stream {
     fn end(&mut self, fault: Option<&str>) {
         // This settles the call.
         self.body = None;
+        self.lines += &report::markdown(self.document.flush());
         let message = self.error.as_deref().or(fault).or_else(|| self.ending.failure().map(|_| ""));
         self.lines += &report::end(&self.ending, message.map(|message| self.ending.problem(message)));
     }

@@ -1,8 +1,10 @@
-//! What the playground's script is told, as lines of JSON: the call's `id`, pieces of `text`, and last an `end`.
+//! What the playground's script is told, as lines of JSON: the call's `id`, pieces of `text`, for a chat also updates of
+//! its `markdown`, and last an `end`.
 
 use http::{StatusCode, header};
 use octelium_http::{Body, Response};
 use octelium_llm::price;
+use octelium_markdown::{Block, Element, Step, Update};
 use serde_json::{Value, json};
 
 use super::Ending;
@@ -62,6 +64,27 @@ pub(super) fn begin(ending: &Ending) -> String {
 
 pub(super) fn text(text: &str) -> String {
     if text.is_empty() { String::new() } else { line(&json!({ "text": text })) }
+}
+
+/// `markdown.js` of the portal reads it.
+pub(super) fn markdown(update: Option<Update<'_>>) -> String {
+    let Some(Update { kept, blocks, rest }) = update else { return String::new() };
+    let steps = |block: &Block| block.iter().map(step).collect::<Value>();
+    let blocks: Value = blocks.iter().map(steps).collect();
+    line(&json!({ "markdown": { "kept": kept, "blocks": blocks, "rest": rest } }))
+}
+
+fn step(step: &Step) -> Value {
+    match step {
+        Step::Open(Element::Plain(name)) => json!({ "name": name }),
+        Step::Open(Element::List(start)) => json!({ "name": "ol", "start": start }),
+        Step::Open(Element::Cell { is_heading, alignment }) => {
+            json!({ "name": if *is_heading { "th" } else { "td" }, "alignment": alignment })
+        }
+        Step::Open(Element::Link(url)) => json!({ "name": "a", "url": url }),
+        Step::Text(text) => text.as_str().into(),
+        Step::Close => Value::Null,
+    }
 }
 
 /// The last line. A model's call is settled only once its response's body is dropped.
