@@ -12,7 +12,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
-use super::{block::Block, month_of, table::Table};
+use super::{Labels, Sums, block::{Block, Index}, month_of, table::Table};
 
 /// A block whose data is in memory until a snapshot has it, and in that file afterwards. All clones of a state share it.
 #[derive(Debug)]
@@ -21,13 +21,8 @@ pub struct Handle {
     pub head: Block,
     bytes: usize,
     location: Mutex<Location>,
-    /// Its first and last User by [`rank`], once a reader has asked.
-    users: OnceLock<[String; 2]>,
-}
-
-/// Orders Users as their encoded labels do, and so as blocks were filled.
-fn rank(user: &str) -> (usize, &str) {
-    (user.len(), user)
+    /// Made when a reader first asks for one User.
+    index: OnceLock<Index>,
 }
 
 #[derive(Debug, Clone)]
@@ -46,18 +41,16 @@ impl Handle {
         block.check().map(|()| block)
     }
 
-    /// Whether it may have rows of this User. Only the first call reads the block.
-    pub(super) fn may_have(&self, user: &str) -> io::Result<bool> {
-        let [first, last] = match self.users.get() {
+    /// Visits this User's rows, and a few others. After the first call, it reads the block only if that may have some.
+    pub(super) fn visit_user(&self, user: &str, visit: impl FnMut(&Labels, &Sums)) -> io::Result<()> {
+        let index = match self.index.get() {
             Some(known) => known,
             None => {
-                let mut users = Vec::new();
-                self.read()?.decode(|labels, _| users.push(labels.user.clone()))?;
-                users.sort_unstable_by(|one, other| rank(one).cmp(&rank(other)));
-                self.users.get_or_init(|| [users.first(), users.last()].map(|user| user.cloned().unwrap_or_default()))
+                let made = Index::of(&self.read()?)?;
+                self.index.get_or_init(|| made)
             }
         };
-        Ok((rank(first)..=rank(last)).contains(&rank(user)))
+        if index.may_have(user) { index.visit(&self.read()?, user, visit) } else { Ok(()) }
     }
 
     /// The block as it is now. If the disk gives none of its data, that is zeros.
@@ -132,7 +125,7 @@ impl Archive {
             head,
             bytes: data.len(),
             location: Mutex::new(Location::Memory(data)),
-            users: OnceLock::new(),
+            index: OnceLock::new(),
         });
         self.blocks.insert(key, Arc::clone(&handle));
         handle

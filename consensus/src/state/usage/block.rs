@@ -1,10 +1,13 @@
 //! Rows of one table and one day, encoded with each name once. These are stored forms: never change or reuse a tag.
 
-use std::{collections::HashMap, io};
+mod index;
+
+use std::{collections::HashMap, io, ops::Range};
 
 use bytes::Bytes;
 use prost::Message;
 
+pub(super) use self::index::Index;
 use super::{BATCH_ROWS_MAX, Labels, Row, Sums, table::Table};
 use crate::raft::COMMAND_BYTES_MAX;
 
@@ -187,16 +190,29 @@ impl Block {
     }
 
     /// The same for a visitor that changes the labels, which spares it a copy of each.
-    pub(super) fn decode_mut(&self, mut visit: impl FnMut(&mut Labels, &Sums)) -> io::Result<()> {
+    pub(super) fn decode_mut(&self, visit: impl FnMut(&mut Labels, &Sums)) -> io::Result<()> {
         let data = Data::decode(&*self.data).map_err(|_| damaged())?;
+        self.visit_rows(&data.names, &data, 0..self.rows, visit)
+    }
+
+    /// `data` has the numbers and uids of just these rows, and the savings of all.
+    fn visit_rows(
+        &self,
+        texts: &[impl AsRef<str>],
+        data: &Data,
+        mut rows: Range<u32>,
+        mut visit: impl FnMut(&mut Labels, &Sums),
+    ) -> io::Result<()> {
+        let text = |position: u64| Some(texts.get(usize::try_from(position).ok()?)?.as_ref());
         let (mut numbers, mut uids) = (data.numbers.iter().copied(), data.uids.iter());
         let savings = data.cache_saved_micro_dollars.iter().copied().zip(data.cache_priced_tokens.iter().copied());
-        let mut savings = data.saving_rows.iter().zip(savings).peekable();
+        let first = rows.start;
+        let mut savings = data.saving_rows.iter().zip(savings).skip_while(|(at, _)| **at < first).peekable();
         let mut labels = Labels::default();
         let mut sums = Sums::default();
         // Few bytes could otherwise repeat a long name without end.
         let mut bytes_left = ROW_BYTES_MAX + COMMAND_BYTES_MAX;
-        let read = (0..self.rows).try_for_each(|row| {
+        let read = rows.try_for_each(|row| {
             labels.day = self.day;
             for amount in amounts(&mut sums) {
                 *amount = numbers.next()?;
@@ -207,12 +223,12 @@ impl Block {
             let groups = usize::try_from(numbers.next()?).ok().filter(|groups| *groups <= numbers.len())?;
             labels.groups.resize(groups, String::new());
             for name in names(&mut labels) {
-                name.clone_from(data.names.get(usize::try_from(numbers.next()?).ok()?)?);
+                str::clone_into(text(numbers.next()?)?, name);
                 bytes_left = bytes_left.checked_sub(name.len())?;
             }
             for uid in labels.uids_mut() {
                 match uids.next().and_then(|position| position.checked_sub(1)) {
-                    Some(position) => uid.clone_from(data.names.get(usize::try_from(position).ok()?)?),
+                    Some(position) => str::clone_into(text(position)?, uid),
                     None => uid.clear(),
                 }
                 bytes_left = bytes_left.checked_sub(uid.len())?;
@@ -220,7 +236,8 @@ impl Block {
             visit(&mut labels, &sums);
             Some(())
         });
-        read.filter(|()| numbers.next().is_none() && savings.next().is_none()).ok_or_else(damaged)
+        let has_more_savings = rows.end == self.rows && savings.next().is_some();
+        read.filter(|()| numbers.next().is_none() && !has_more_savings).ok_or_else(damaged)
     }
 }
 

@@ -160,14 +160,14 @@ impl Reader<'_> {
     fn read(&self, table: Table, days: RangeInclusive<u32>, visit: &mut Visitor<'_>) -> io::Result<()> {
         let span = if table.is_monthly() { Span::Month } else { Span::Day };
         for handle in self.archive.of_days(table, days.clone()) {
-            let endings: &[String] = match self.wanted {
-                Wanted::User(user) if !handle.may_have(user)? => continue,
-                Wanted::User(_) => &[],
-                Wanted::Endings(endings) => endings,
-            };
-            let block = handle.read()?;
-            if endings.is_empty() || block.has_name(endings)? {
-                block.decode(|labels, sums| visit(labels, sums, span))?;
+            match self.wanted {
+                Wanted::User(user) => handle.visit_user(user, |labels, sums| visit(labels, sums, span))?,
+                Wanted::Endings(endings) => {
+                    let block = handle.read()?;
+                    if endings.is_empty() || block.has_name(endings)? {
+                        block.decode(|labels, sums| visit(labels, sums, span))?;
+                    }
+                }
             }
         }
         if let Some(open) = self.open.get(table as usize) {

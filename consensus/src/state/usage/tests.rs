@@ -112,6 +112,7 @@ fn a_scan_for_one_user_finds_all_their_rows_among_few_others() {
     // The last day is open, and the second is one block, whose Users all come before this one.
     assert!((1..=12).contains(&visits(JANUARY + 4, "17")));
     assert_eq!(visits(JANUARY + 1, "200"), 0);
+    assert!((1..=8).contains(&visits(JANUARY + 1, "17")));
 }
 
 #[test]
