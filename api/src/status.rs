@@ -12,6 +12,8 @@ pub const CONFLICT: &str = "CONFLICT";
 pub const CALLS_IN_FLIGHT: &str = "CALLS_IN_FLIGHT";
 /// The reason of a removal whose node hasn't handed over all its files yet. Sent again, it goes on.
 pub const HANDING_OVER: &str = "HANDING_OVER";
+/// The reason of a call that its User's share of the node has no room for. A [`RetryInfo`] tells when to send it again.
+pub const TOO_MANY_CALLS: &str = "TOO_MANY_CALLS";
 /// The response metadata with a warning about a change that was made, for methods whose message has no place for one.
 pub const WARNING: &str = "octelium-warning";
 
@@ -56,6 +58,19 @@ pub struct ErrorInfo {
     pub domain: String,
 }
 
+/// `google.rpc.RetryInfo`
+#[derive(Clone, PartialEq, Message)]
+pub struct RetryInfo {
+    /// How long the caller should wait.
+    #[prost(message, required, tag = "1")]
+    pub retry_delay: prost_types::Duration,
+}
+
+impl Name for RetryInfo {
+    const NAME: &'static str = "RetryInfo";
+    const PACKAGE: &'static str = "google.rpc";
+}
+
 impl Name for BadRequest {
     const NAME: &'static str = "BadRequest";
     const PACKAGE: &'static str = "google.rpc";
@@ -77,8 +92,22 @@ impl fmt::Display for FieldViolation {
 
 /// A status with one detail.
 pub fn with_detail<M: Name>(code: Code, message: String, detail: &M) -> Status {
-    let detail = Any { type_url: format!("type.googleapis.com/{}", M::full_name()), value: detail.encode_to_vec() };
-    let details = RpcStatus { code: code as i32, message: message.clone(), details: vec![detail] };
+    with_details(code, message, vec![any(detail)])
+}
+
+/// RESOURCE_EXHAUSTED with a reason, for a call that may be sent again after so many seconds.
+pub fn exhausted(message: String, reason: &str, seconds: u64) -> Status {
+    let info = ErrorInfo { reason: reason.to_owned(), domain: "octelium.com".to_owned() };
+    let retry_delay = prost_types::Duration { seconds: seconds.cast_signed(), nanos: 0 };
+    with_details(Code::ResourceExhausted, message, vec![any(&info), any(&RetryInfo { retry_delay })])
+}
+
+fn any<M: Name>(detail: &M) -> Any {
+    Any { type_url: format!("type.googleapis.com/{}", M::full_name()), value: detail.encode_to_vec() }
+}
+
+fn with_details(code: Code, message: String, details: Vec<Any>) -> Status {
+    let details = RpcStatus { code: code as i32, message: message.clone(), details };
     Status::with_details(code, message, details.encode_to_vec().into())
 }
 

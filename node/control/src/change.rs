@@ -11,6 +11,7 @@ pub(crate) mod list;
 pub mod lockout;
 pub(crate) mod memory;
 pub(crate) mod operation;
+pub(crate) mod own_views;
 pub(crate) mod plan;
 pub(crate) mod random;
 pub(crate) mod rejection;

@@ -41,7 +41,12 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::{
-    change::{clock, keys::open_key, store::Store},
+    change::{
+        clock,
+        keys::open_key,
+        own_views::{OwnViews, Turns},
+        store::Store,
+    },
     identity::auth::{self, throttle::Throttle},
     reports::last_uses,
     resources::paging,
@@ -50,6 +55,7 @@ pub use crate::{
     change::{
         clock::{Clock, counted::recorded_unix},
         lint, lockout,
+        own_views::OwnView,
         rejection::{Rejection, Violation},
         rights::{FORBIDDEN, NoOwnView, Own},
         version::manifest_version,
@@ -169,8 +175,10 @@ pub(crate) struct Parts {
     archive: archive::Memory,
     handover: cluster::handover::Memory,
     record_chain: cluster::record_chain::Memory,
-    listings: Semaphore,
-    usage_reports: Arc<Semaphore>,
+    own_views: OwnViews,
+    own_flushes: reports::usage::Rounds,
+    listings: Turns,
+    usage_reports: Turns,
     access_reports: Arc<Semaphore>,
     money_reports: Arc<Semaphore>,
     trials: Arc<Semaphore>,
@@ -246,8 +254,10 @@ impl Control {
             archive: archive::Memory::default(),
             handover: cluster::handover::Memory::default(),
             record_chain: cluster::record_chain::Memory::default(),
-            listings: Semaphore::new(pools::LISTINGS_MAX),
-            usage_reports: Arc::new(Semaphore::new(pools::USAGE_REPORTS_MAX)),
+            own_views: OwnViews::default(),
+            own_flushes: reports::usage::Rounds::default(),
+            listings: Turns::new(pools::LISTINGS_MAX),
+            usage_reports: Turns::new(pools::USAGE_REPORTS_MAX),
             access_reports: Arc::new(Semaphore::new(explain::review::report::CONCURRENT_MAX)),
             money_reports: Arc::new(Semaphore::new(explain::review::report::CONCURRENT_MAX)),
             trials: Arc::new(Semaphore::new(1)),

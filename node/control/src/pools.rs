@@ -1,7 +1,6 @@
 //! Reads the pools of the control plane for the metrics.
 
 use octelium_http::occupancy::{Occupancy, WhenFull};
-use tokio::sync::Semaphore;
 
 use crate::{
     Control,
@@ -18,13 +17,11 @@ impl Control {
     /// How full its pools are.
     pub fn occupancy(&self) -> Vec<Occupancy> {
         let inner = &self.inner;
-        let turns = |name, turns: &Semaphore, limit| {
-            Occupancy::from_free(name, WhenFull::Wait, turns.available_permits(), limit)
-        };
+        let turns = |name, free, limit| Occupancy::from_free(name, WhenFull::Wait, free, limit);
         let mut all = vec![
-            turns("listings", &inner.listings, LISTINGS_MAX),
-            turns("usage_reports", &inner.usage_reports, USAGE_REPORTS_MAX),
-            turns("explanations", &inner.explanations, why::TURNS),
+            turns("listings", inner.listings.available_permits(), LISTINGS_MAX),
+            turns("usage_reports", inner.usage_reports.available_permits(), USAGE_REPORTS_MAX),
+            turns("explanations", inner.explanations.available_permits(), why::TURNS),
             inner.searches.occupancy(),
             inner.pages.occupancy(),
             inner.throttle.occupancy(),
@@ -35,6 +32,7 @@ impl Control {
             tasks::occupancy(&inner.store.state()),
         ];
         all.extend(inner.hooks.statistics.as_ref().map(|statistics| statistics.occupancy()));
+        all.extend(inner.own_views.occupancy());
         all.extend(notify::occupancy(inner));
         all.extend(last_uses::upkeep::occupancy(inner));
         all

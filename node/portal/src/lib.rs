@@ -22,10 +22,11 @@ use std::sync::Arc;
 
 pub use assets::asset;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method};
 use octelium_actors::sessions::SessionEntry;
 use octelium_control::{
-    ClientInfo,
+    ClientInfo, OwnView,
     login::{Logins, Reason, Refusal},
     user_tokens::CALLBACK_PREFIX,
 };
@@ -110,7 +111,7 @@ async fn route(visit: &mut Visit) -> Outcome {
                 $((&Method::$method, $path) => {
                     visit.step = $step;
                     visit.admit().await?;
-                    Box::pin($page(visit)).await
+                    within(visit.own_view.take(), Box::pin($page(visit))).await
                 })*
                 _ => Err(Reason::NotFound.because("the portal has no such page for this method")),
             }
@@ -164,6 +165,13 @@ async fn route(visit: &mut Visit) -> Outcome {
         POST "/authenticators/skip" => "factor" factors::skip,
         POST "/authenticators/remove" => "registration" factors::remove,
         POST "/authenticators/recovery" => "registration" factors::renew_recovery,
+    }
+}
+
+async fn within(view: Option<OwnView>, page: BoxFuture<'_, Outcome>) -> Outcome {
+    match view {
+        Some(view) => view.run(page).await,
+        None => page.await,
     }
 }
 

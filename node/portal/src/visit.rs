@@ -5,7 +5,10 @@ use std::sync::Arc;
 use http::{HeaderValue, Method, header};
 use octelium_actors::sessions::{SessionEntry, gate};
 use octelium_api::login;
-use octelium_control::login::{Browser, LoggedIn, Logins, Reason, Refusal};
+use octelium_control::{
+    OwnView,
+    login::{Browser, LoggedIn, Logins, Reason, Refusal},
+};
 use octelium_tokens::browser::{LOGIN_COOKIE, NONCE_COOKIE, browser_id, derive, find_cookie, random, set_cookie};
 use subtle::ConstantTimeEq;
 use url::form_urlencoded;
@@ -34,6 +37,8 @@ pub struct Visit {
     /// Whether the tabs link to the console.
     pub has_console: bool,
     pub play: Option<Box<Play>>,
+    /// Its place in its User's share of the node, until its page begins.
+    pub own_view: Option<OwnView>,
     /// Whether the browser has sent no nonce cookie.
     is_new: bool,
     cookies: Vec<String>,
@@ -57,6 +62,7 @@ impl Visit {
             refusal: None,
             has_console: false,
             play: None,
+            own_view: None,
             logins,
             request,
             is_new,
@@ -92,6 +98,11 @@ impl Visit {
             if self.browser.session.is_none() {
                 self.browser.suspended = self.logins.suspended_session(cookie);
             }
+        }
+        // Logging in and out must work whatever the User's keys do, and documentation has a queue of its own.
+        let is_own_view = matches!(self.step, "portal" | "key") && !self.request.path.starts_with("/apis/");
+        if let Some(session) = self.browser.session.as_ref().filter(|_| is_own_view) {
+            self.own_view = Some(self.logins.admit_page(session)?);
         }
         if let Some(session) = self.browser.session.as_ref().filter(|_| self.step == "portal") {
             self.has_console = is_open_to(&self.request.api, session).await;

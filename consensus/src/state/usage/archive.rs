@@ -12,7 +12,12 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
-use super::{Labels, Sums, block::{Block, Index}, month_of, table::Table};
+use super::{
+    Labels, Sums,
+    block::{Block, Index},
+    month_of,
+    table::Table,
+};
 
 /// A block whose data is in memory until a snapshot has it, and in that file afterwards. All clones of a state share it.
 #[derive(Debug)]

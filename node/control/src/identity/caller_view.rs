@@ -100,7 +100,11 @@ impl Inner {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let _turn = self.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
-        spawn_blocking(work).await.map_err(|_| Status::unavailable("the list was interrupted"))
+        let turn = self.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        let listing = spawn_blocking(move || {
+            let _turn = turn;
+            work()
+        });
+        listing.await.map_err(|_| Status::unavailable("the list was interrupted"))
     }
 }

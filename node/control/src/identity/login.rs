@@ -36,7 +36,7 @@ mod urgent;
 
 use std::sync::Arc;
 
-use octelium_actors::{login as state, router::Routes};
+use octelium_actors::{login as state, router::Routes, sessions::SessionEntry};
 use octelium_api::{Kind, core::service::spec::config::Tls};
 use octelium_http::client::HttpClient;
 use octelium_tokens::{TokenKeys, sealer::Sealer};
@@ -69,6 +69,7 @@ use crate::{
     ClientInfo, Control, Inner,
     change::{
         operation,
+        own_views::OwnView,
         plan::{Actor, Plan},
         store::Done,
     },
@@ -126,6 +127,11 @@ impl Control {
 }
 
 impl Logins {
+    /// Finds a page of the portal its place in the share that the User's calls of the API count in too.
+    pub fn admit_page(&self, session: &SessionEntry) -> Result<OwnView, Refusal> {
+        self.0.own_views.admit(session, &self.0.hooks.clock).map_err(|cause| Reason::TooManyCalls.because(cause))
+    }
+
     pub fn now_unix(&self) -> i64 {
         self.0.store.now().unix()
     }

@@ -175,7 +175,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(Moment) -> T + Send + 'static,
 ) -> Result<T, Rejection> {
     let stops = || Rejection::new(Code::Unavailable, "the node stops");
-    let permit = inner.usage_reports.clone().acquire_owned().await.map_err(|_| stops())?;
+    let permit = inner.usage_reports.acquire().await.map_err(|_| stops())?;
     let moment = Moment::now(inner);
     let working = spawn_blocking(move || {
         let _permit = permit;

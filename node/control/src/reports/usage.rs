@@ -4,6 +4,7 @@ mod excerpt;
 mod own;
 mod query;
 pub(crate) mod removal;
+mod rounds;
 pub(super) mod sight;
 mod summary;
 mod targets;
@@ -18,11 +19,12 @@ use octelium_consensus::{question::Question, spawn::spawn_blocking, state::usage
 use tokio::{runtime::Handle, time::timeout};
 use tonic::Code;
 
+pub(crate) use self::rounds::Rounds;
 use self::{own::OwnRows, query::Query};
 use super::scope::{self, Coverage, Scope};
 use crate::{
     Inner,
-    change::{rejection::Rejection, rights::Own},
+    change::{own_views::OwnView, rejection::Rejection, rights::Own},
 };
 
 /// A node answers within this time, before the asking node gives up on it.
@@ -39,6 +41,11 @@ pub(crate) fn answer(views: &Views) -> Vec<u8> {
 
 /// Brings this node's state up to what all nodes have settled. Returns warnings about what is missing.
 pub(crate) async fn flush(inner: &Inner) -> Vec<String> {
+    let round = Box::pin(flush_all(inner));
+    if OwnView::is_running() { inner.own_flushes.join(round).await } else { round.await }
+}
+
+async fn flush_all(inner: &Inner) -> Vec<String> {
     let replica = &inner.store.replica;
     let mut warnings = Vec::new();
     if let Err(doubt) = inner.store.views.clock.known_soon().await {
@@ -106,7 +113,7 @@ async fn summarize(
         warnings = vec![scope::NODE_MISSING.to_owned()];
     }
     let stops = || Rejection::new(Code::Unavailable, "the node stops");
-    let permit = inner.usage_reports.clone().acquire_owned().await.map_err(|_| stops())?;
+    let permit = inner.usage_reports.acquire().await.map_err(|_| stops())?;
     let (state, routes) = (inner.store.state(), inner.store.views.routes.load_full());
     (query.scope, query.state) = (scope.clone(), state.clone());
     if *query.days.start() < state.usage().detailed_since() {

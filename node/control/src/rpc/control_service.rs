@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     Inner,
-    change::{plan::Actor, rejection::Rejection},
+    change::{own_views::OwnView, plan::Actor, rejection::Rejection},
     cluster::{backup, diagnosis, key_rotation, nodes},
     explain::{
         impact, permissions, policy_test, review, tools,
@@ -513,7 +513,11 @@ serve!(impl ControlService for ControlApi {
         let user = user_names::resolve(&self.0, &actor, &request.get_ref().user, "user").await?;
         request.get_mut().user.clone_from(&user);
         let coverage = scope::Coverage::of(&actor, request.get_ref().whose, "whose")?;
-        let _turn = self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+        // An own view must not keep one of the few threads for those while it waits for other nodes.
+        let _turn = match OwnView::is_running() {
+            true => None,
+            false => Some(self.0.listings.acquire().await.map_err(|_| Status::unavailable("the node stops"))?),
+        };
         let found = usage::get(&self.0, &coverage, request.into_inner()).await?;
         if found.rows.is_empty()
             && let Err(unknown) = user_names::require_known(&self.0, &actor, &user, "user")

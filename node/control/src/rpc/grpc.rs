@@ -8,9 +8,11 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
+    time::Duration,
 };
 
 use http::{Request, Response};
+use octelium_actors::sessions::SessionEntry;
 use octelium_api::{
     auth::main_service_server::MainServiceServer as AuthServer,
     control::{control_service_server::ControlServiceServer, login_service_server::LoginServiceServer},
@@ -20,6 +22,7 @@ use octelium_api::{
     user::main_service_server::MainServiceServer as UserServer,
 };
 use octelium_policy::OwnedRequest;
+use tokio::time::timeout;
 use tonic::{Status, body::Body};
 use tonic_health::{
     pb::health_server::HealthServer,
@@ -31,6 +34,7 @@ use uuid::Uuid;
 use crate::{
     Caller, Inner,
     change::{
+        own_views::OwnView,
         rights::{self, Rights},
         store,
     },
@@ -46,8 +50,13 @@ const CONTROL_BYTES_MAX: usize = 16 * 1024 * 1024 + 64 * 1024;
 /// A Secret with both halves fits.
 const CORE_BYTES_MAX: usize = 4 * 1024 * 1024;
 const AUTH_BYTES_MAX: usize = 64 * 1024;
-/// For `ListPermissions`, `ListEvents` and the methods about tasks and marks, which need no Policy. The 1 000 questions of the first fit.
+/// For own views, `ListPermissions`, `ListEvents` and the methods about tasks and marks, which need no Policy. 1,000 questions fit.
 const QUESTIONS_BYTES_MAX: usize = 256 * 1024;
+/// An own view gives its place back after this time, even if its message never ends.
+const OWN_VIEW_WITHIN: Duration = Duration::from_secs(60);
+/// The own views of the User API, which has no [`Rights`].
+const USER_LISTS: [&str; 2] =
+    ["/octelium.api.main.user.v1.MainService/ListService", "/octelium.api.main.user.v1.MainService/ListNamespace"];
 
 /// See [`crate::Control::grpc`].
 #[derive(Clone)]
@@ -125,13 +134,21 @@ impl Service<Request<Body>> for Grpc {
         let Some(caller) = request.extensions().get::<Caller>() else { return self.dispatch(request) };
         let store = &self.inner.store;
         let is_shut_out = key_rotation::is_shut_out(&store.replica, &caller.session_uid);
+        let session = Uuid::try_parse(&caller.session_uid).ok().and_then(|uid| store.views.sessions.get(uid.as_u128()));
+        let mut is_own_view = USER_LISTS.contains(&request.uri().path());
         if let Some(call) = request.extensions().get::<Arc<OwnedRequest>>().filter(|call| rights::applies_to(call)) {
-            let session =
-                Uuid::try_parse(&caller.session_uid).ok().and_then(|uid| store.views.sessions.get(uid.as_u128()));
-            let rights = Arc::new(Rights::of(store, session, call.clone()).in_use(store));
+            let rights = Arc::new(Rights::of(store, session.clone(), call.clone()).in_use(store));
+            is_own_view = rights.is_own_view();
             request.extensions_mut().insert(rights);
         }
-        let answering = self.dispatch(request);
+
+        let admit = |session: Arc<SessionEntry>| self.inner.own_views.admit(&session, &self.inner.hooks.clock);
+        let admitted = session.filter(|_| is_own_view).map(admit);
+        let answering: Answer = match admitted {
+            None => self.dispatch(request),
+            Some(Ok(view)) => as_own_view(view, self.dispatch(request)),
+            Some(Err(cause)) => Box::pin(async move { Ok(Status::from(cause).into_http()) }),
+        };
         Box::pin(async move {
             tokio::select! {
                 biased;
@@ -165,6 +182,7 @@ impl Grpc {
             }
             Some("octelium.control.v1.ControlService")
                 if matches!(path, Some((_, "ListPermissions" | "ListEvents" | "ClearMarks")))
+                    || request.extensions().get::<Arc<Rights>>().is_some_and(|rights| rights.is_own_view())
                     || path.is_some_and(|(_, method)| crate::identity::tasks::METHODS.contains(&method)) =>
             {
                 within_memory(&self.control, QUESTIONS_BYTES_MAX, request)
@@ -201,6 +219,13 @@ impl Grpc {
             reading.await
         })
     }
+}
+
+fn as_own_view(view: OwnView, answering: Answer) -> Answer {
+    Box::pin(async move {
+        let late = |_| Ok(Status::deadline_exceeded("the call took too long; try again").into_http());
+        timeout(OWN_VIEW_WITHIN, view.run(answering)).await.unwrap_or_else(late)
+    })
 }
 
 fn within_memory<S>(server: &Server<S>, bytes_max: usize, request: Request<Body>) -> Answer

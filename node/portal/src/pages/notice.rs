@@ -1,7 +1,7 @@
 //! Pages that only tell something: a refusal, or that a step is done.
 
 use askama::Template;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode, header};
 use octelium_actors::sessions::SessionEntry;
 use octelium_control::login::{Logins, Reason, Refusal};
 
@@ -44,7 +44,7 @@ pub(crate) fn refusal(visit: &mut Visit, refusal: Refusal) -> Response {
     let switch = Flow { is_switch: true, ..again.clone() };
     let links = match (reason, visit.browser.session.is_some()) {
         (Reason::HttpsNeeded, _) => Vec::new(),
-        (Reason::NotFound, _) => vec![("Go to the portal", "/".to_owned())],
+        (Reason::NotFound | Reason::TooManyCalls, _) => vec![("Go to the portal", "/".to_owned())],
         (Reason::OtherUser, _) => {
             vec![("Go to the portal", "/".to_owned()), ("Use another account", switch.at("/logout"))]
         }
@@ -62,10 +62,14 @@ pub(crate) fn refusal(visit: &mut Visit, refusal: Refusal) -> Response {
     };
     let frame = Frame::of(visit, title(reason));
     visit.refusal = Some(refusal);
-    page::show(
+    let mut response = page::show(
         visit,
         &Notice { frame, text: reason.sentence(), links, refusal: Some((reason.text(), &visit.request.decision)) },
-    )
+    );
+    if reason == Reason::TooManyCalls {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
 }
 
 pub(crate) fn done(visit: &Visit, title: &str, text: &str, link: (&'static str, String)) -> Response {

@@ -2,7 +2,7 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
 use http::{StatusCode, header};
-use octelium_api::status::{self, BadRequest, ErrorInfo, FieldViolation};
+use octelium_api::status::{self, BadRequest, ErrorInfo, FieldViolation, RetryInfo};
 use octelium_http::Response;
 use octelium_proxy::{
     grpc,
@@ -45,12 +45,17 @@ pub fn of_status(status: &Status) -> Response {
         |bad: &BadRequest| json!({ "fieldViolations": bad.field_violations.iter().map(violation).collect::<Value>() }),
     );
     let info = details(status, |info: &ErrorInfo| json!({ "reason": info.reason, "domain": info.domain }));
-    if !(bad.is_empty() && info.is_empty()) {
-        error["details"] = [bad, info].concat().into();
+    let retry = details(status, |retry: &RetryInfo| json!({ "retryDelay": retry.retry_delay.to_string() }));
+    let all = [bad, info, retry].concat();
+    if !all.is_empty() {
+        error["details"] = all.into();
     }
     let mut response = super::response(http_status(status.code()), error.to_string());
     if status.code() == Code::Unauthenticated {
         response.headers.append_own(&header::WWW_AUTHENTICATE, r#"Bearer realm="octelium""#);
+    }
+    if let Some(retry) = status::details::<RetryInfo>(status).pop() {
+        response.headers.try_append(&header::RETRY_AFTER, retry.retry_delay.seconds.to_string().as_bytes());
     }
     response
 }
@@ -89,7 +94,7 @@ fn http_status(code: Code) -> StatusCode {
 pub fn schema() -> Value {
     let codes: Vec<_> = (1..=Code::Unauthenticated as i32).map(|code| name(Code::from_i32(code))).collect();
     let detail = json!({
-        "type": { "type": "string", "description": "`google.rpc.BadRequest` or `google.rpc.ErrorInfo`." },
+        "type": { "type": "string", "description": "`google.rpc.BadRequest`, `google.rpc.ErrorInfo` or `google.rpc.RetryInfo`." },
         "value": { "type": "string", "description": "That message in protobuf form, as base64." },
         "debug": { "type": "object", "description": "The same as JSON." },
     });

@@ -5,10 +5,10 @@ use std::time::Duration;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use bytes::Bytes;
 use http::{HeaderMap, Response, header};
-use octelium_api::status;
+use octelium_api::status::{self, RetryInfo};
 use octelium_proxy::{grpc::status::Status, upstream::forward::retry::retry_after};
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceResponse;
-use prost::{Message, Name};
+use prost::Message;
 use tonic::Code;
 
 /// The longest text of a receiver that is repeated.
@@ -32,17 +32,6 @@ pub enum Outcome {
 struct RpcStatus {
     #[prost(string, tag = "2")]
     message: String,
-}
-
-#[derive(Message)]
-struct RetryInfo {
-    #[prost(message, required, tag = "1")]
-    retry_delay: prost_types::Duration,
-}
-
-impl Name for RetryInfo {
-    const NAME: &'static str = "RetryInfo";
-    const PACKAGE: &'static str = "google.rpc";
 }
 
 /// Reads a response of OTLP/HTTP.

@@ -135,6 +135,19 @@ impl Rights {
         })
     }
 
+    /// Whether the present call has begun without a Policy or a role, and so counts in its User's share of own views.
+    pub(crate) fn is_own_view(&self) -> bool {
+        let Some(method) = self.caller.as_ref().and_then(|caller| caller.call.grpc()) else { return false };
+        let lacks_role = match (methods::need(method), method.method) {
+            // These have limits of their own, and work depends on them.
+            (Some(Need::Session), "CreateTask" | "EndTask" | "ClearMarks") => false,
+            (Some(Need::Session | Need::ReportOrOwn), _) => self.roles.is_empty(),
+            (Some(Need::Own | Need::Person), _) => true,
+            (Some(Need::Resources(_) | Need::Report(_)) | None, _) => false,
+        };
+        lacks_role && self.is_by_role()
+    }
+
     fn person(&self) -> Result<Arc<SessionEntry>, NoOwnView> {
         let caller = self.caller.as_ref().ok_or(NoOwnView::Denied)?;
         let own = Own::at_api(caller.undenied(&caller.call)?)?;

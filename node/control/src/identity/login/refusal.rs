@@ -99,6 +99,8 @@ reasons! {
     OtherUser = "OTHER_USER", FORBIDDEN,
     /// There were too many attempts. Wait a while and try again.
     TooManyAttempts = "TOO_MANY_ATTEMPTS", TOO_MANY_REQUESTS,
+    /// You and your keys ask too often, or too many people ask at once. Wait a second and reload the page.
+    TooManyCalls = "TOO_MANY_CALLS", TOO_MANY_REQUESTS,
     /// The gateway can't do this right now. Try again in a moment.
     Unavailable = "UNAVAILABLE", SERVICE_UNAVAILABLE,
 }
@@ -162,7 +164,7 @@ impl From<Refusal> for Status {
             Reason::NotFound => return Self::not_found(refusal.cause),
             Reason::Unavailable => return Self::unavailable(refusal.cause),
             Reason::Expired | Reason::SessionEnded => Code::Unauthenticated,
-            Reason::TooManyAttempts => Code::ResourceExhausted,
+            Reason::TooManyAttempts | Reason::TooManyCalls => Code::ResourceExhausted,
             _ => Code::PermissionDenied,
         };
         let mut status = Self::new(code, refusal.reason.sentence());

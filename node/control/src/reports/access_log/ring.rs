@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use memchr::{memchr, memchr_iter, memmem::Finder, memrchr};
 use octelium_http::occupancy::{Occupancy, WhenFull};
 use parking_lot::Mutex;
 
@@ -158,10 +159,29 @@ impl Span {
     /// Each with its position, and with its line end.
     pub fn lines(&self) -> impl Iterator<Item = (u64, &[u8])> {
         self.chunks.iter().flat_map(|(position, chunk)| {
-            memchr::memchr_iter(b'\n', chunk).scan(0, move |next, end| {
+            memchr_iter(b'\n', chunk).scan(0, move |next, end| {
                 let start = std::mem::replace(next, end + 1);
                 Some((position + start as u64, &chunk[start..=end]))
             })
+        })
+    }
+
+    /// Those that have this text, which is no line end. The others aren't even told apart.
+    pub fn lines_with<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        let finder = Finder::new(text);
+        let mut chunks = self.chunks.iter();
+        let mut rest: &'a [u8] = &[];
+        std::iter::from_fn(move || {
+            loop {
+                let found = finder.find(rest).and_then(|at| Some((at, at + memchr(b'\n', &rest[at..])?)));
+                let Some((at, end)) = found else {
+                    rest = &chunks.next()?.1[..];
+                    continue;
+                };
+                let (through, after) = rest.split_at(end + 1);
+                rest = after;
+                return Some(&through[memrchr(b'\n', &through[..at]).map_or(0, |end| end + 1)..]);
+            }
         })
     }
 }
@@ -179,6 +199,15 @@ mod tests {
         let lines = |span: Span| span.lines().map(|(at, line)| (at, char::from(line[0]))).collect::<Vec<_>>();
         assert_eq!(lines(ring.read(0, 99)), [(0, 'a'), (4, 'c'), (10, 'F'), (12, 'G')]);
         assert_eq!(lines(ring.newest(99)), [(10, 'F'), (12, 'G')]);
+    }
+
+    #[test]
+    fn a_line_with_a_text_is_found_once() {
+        let ring = Ring::new(99);
+        ["ann ann\nbob\nto ann\n", "eve\n", "\nann\n"].iter().for_each(|lines| ring.push(lines.as_bytes(), false, &[]));
+        let span = ring.read(0, 99);
+        assert_eq!(Vec::from_iter(span.lines_with("ann")), ["ann ann\n", "to ann\n", "ann\n"].map(str::as_bytes));
+        assert!(span.lines_with("").eq(span.lines().map(|(_, line)| line)));
     }
 
     #[test]

@@ -130,9 +130,10 @@ pub fn scan(
     let is_late = selection.needs_newest() && after.is_none() && !source.flush();
     // The ring also has what a full or slow disk hasn't taken.
     let span = source.ring().map(|ring| ring.read(0, usize::MAX));
-    let lines = span.iter().flat_map(|span| span.lines()).filter(|(_, line)| selection.may_match(line));
+    let lines =
+        span.iter().flat_map(|span| span.lines_with(selection.needle())).filter(|line| selection.may_match(line));
     let mut recent: Vec<_> = lines
-        .filter_map(|(_, line)| Some((Position::of(line)?, line.trim_ascii_end())))
+        .filter_map(|line| Some((Position::of(line)?, line.trim_ascii_end())))
         .filter(|(at, _)| period.contains(&at.nanos) && after.is_none_or(|after| *at < after))
         .collect();
     // Another node counts what was handed over.

@@ -183,6 +183,14 @@ impl Selection {
         !self.filter.user.is_empty() || !self.filter.key.is_empty()
     }
 
+    /// A text that each matching line has, and few others. It may be empty.
+    pub fn needle(&self) -> &str {
+        match &self.own {
+            Some(own) if self.is_only_own() => own.needle(),
+            _ => &self.filter.decision,
+        }
+    }
+
     /// Rules out most lines that don't match, without parsing them.
     pub fn may_match(&self, line: &[u8]) -> bool {
         [&self.filter.decision, &self.filter.user, &self.filter.service, &self.filter.task, &self.filter.key]

@@ -143,7 +143,8 @@ impl Source<'_> {
         let least = Selection {
             days: days.clone(),
             needs_days: false,
-            needs_users: false,
+            // The table without Users is the smallest, unless only one's pages are read.
+            needs_users: self.query.only_user().is_some(),
             needs_models: false,
             needs_end_users: false,
         };
