@@ -132,6 +132,7 @@ octeliumctl describe provider openai
 octeliumctl check models ai --model demo
 octeliumctl get usage --since 7d --by user,model
 octeliumctl get usage --by month,team -o csv
+octeliumctl get usage --mine --by model,key
 octeliumctl get usage --by user,operation --service orders
 octeliumctl describe usage --since today --by model
 octeliumctl get prices gpt-5.4-mini

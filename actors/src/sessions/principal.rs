@@ -154,7 +154,7 @@ impl Principal {
             return Some("the key was imported, so it administers nothing; log in instead".to_owned());
         }
         if self.is_without_roles {
-            return Some("the key wasn't made to administer: it lacks `scope.mayAdminister`, or has `withoutRoles`; log in instead".to_owned());
+            return Some("the key wasn't made to administer: it lacks `scope.mayAdminister`, or has `withoutRoles`; for more than its own balance, usage and calls, log in instead".to_owned());
         }
         if let Some(Maker { name, standing, .. }) = self.sponsors().iter().find(|maker| maker.has_left()) {
             let standing = standing.word();

@@ -7,7 +7,7 @@ use std::{
 
 use clap::{ValueEnum, builder::NonEmptyStringValueParser};
 use octelium_api::{
-    control::{AccessLogFilter, ReadAccessLogRequest, access_log_filter::View},
+    control::{AccessLogFilter, ReadAccessLogRequest, ReadAccessLogResponse, Whose, access_log_filter::View},
     source::Source,
 };
 use prost_types::Timestamp;
@@ -26,6 +26,10 @@ use crate::{
 /// A worker holds a record for up to 100 ms, and people ask right after their request.
 pub(super) const RECORDED_WITHIN: Duration = Duration::from_millis(150);
 const POLL_EVERY: Duration = Duration::from_secs(1);
+/// One's own new records are found by a search, which costs more than reading on from a position.
+const SEARCH_EVERY: Duration = Duration::from_secs(2);
+/// Each of those searches overlaps the one before, because nodes record late and their clocks differ.
+const OVERLAP_SECONDS: i64 = 30;
 /// The rings whose positions are kept. Each start of a node makes one.
 const RINGS_MAX: usize = 900;
 /// How many records are printed without `--tail`, without and with `--since`. They come newest first, so all are held in memory.
@@ -33,8 +37,8 @@ const TAIL: usize = 10_000;
 pub(super) const PERIOD_TAIL: usize = 100_000;
 pub(super) const PAGE_RECORDS: usize = 1000;
 /// For a filter that an older node lacks.
-pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, key, model, task, date, content, --until \
-                           or --all: upgrade it, or ask another";
+pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, key, model, task, date, content, --until, \
+                           --mine or --all: upgrade it, or ask another";
 
 /// Which records, and in which form.
 #[derive(Debug, clap::Args)]
@@ -78,6 +82,9 @@ pub struct Filter {
     service: Option<String>,
     #[command(flatten)]
     namespace: Namespace,
+    /// Only your own requests, without rules and upstreams. This needs no permission
+    #[arg(long, conflicts_with_all = ["user", "shadow"])]
+    mine: bool,
     /// Only requests from this User, by name or email address. The User may have been deleted
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
@@ -116,6 +123,7 @@ impl Filter {
         let has_new_period = self.until.is_some() || matches!(self.since, Some(Moment::At(_)));
         has_new_period
             || self.all
+            || self.mine
             || self.key.is_some()
             || self.model.is_some()
             || self.task.is_some()
@@ -149,6 +157,7 @@ impl Filter {
             key: self.key.as_deref().unwrap_or_default().to_lowercase(),
             model: self.model.clone().unwrap_or_default(),
             task: self.task.clone().unwrap_or_default(),
+            whose: if self.mine { Whose::Own } else { Whose::Visible }.into(),
             view: if self.all { View::All } else { View::Traffic }.into(),
             ..AccessLogFilter::default()
         })
@@ -177,6 +186,7 @@ async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<(
         request: ReadAccessLogRequest { filter: Some(filter), ..Default::default() },
         form: arguments.out,
         found: HashSet::new(),
+        searched: None,
         lines: Vec::new(),
         warnings: Vec::new(),
     };
@@ -189,7 +199,9 @@ async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<(
         Some(notes) => notes,
         None => {
             anyhow::ensure!(!arguments.filter.is_new() && arguments.content.is_none(), TOO_OLD);
-            reader.request.filter.get_or_insert_default().view = 0;
+            let filter = reader.request.filter.get_or_insert_default();
+            filter.view = 0;
+            filter.whose = 0;
             reader.catch_up(cluster).await?;
             vec!["this node runs an older version, which reads only the recent records in memory".to_owned()]
         }
@@ -201,10 +213,14 @@ async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<(
             break;
         }
         // Polling has each read authorized anew, and any node can answer the next one.
-        tokio::time::sleep(POLL_EVERY).await;
+        tokio::time::sleep(if reader.searched.is_some() { SEARCH_EVERY } else { POLL_EVERY }).await;
         // Positions say what is new from here on, however long a node was away.
         reader.request.filter.get_or_insert_default().since_milliseconds = 0;
-        match reader.catch_up(cluster).await {
+        let caught_up = match reader.searched {
+            Some(searched) => reader.search_again(cluster, searched).await,
+            None => reader.catch_up(cluster).await,
+        };
+        match caught_up {
             Err(error) if is_transient(&error) => reader.warn(vec![format!("{error:#}; trying again")]),
             done => done?,
         }
@@ -222,12 +238,36 @@ pub fn is_unknown_field(error: &anyhow::Error) -> bool {
     format!("{error:#}").contains("this server does not know")
 }
 
+/// One page. A node of 0.6.0 doesn't know [`Whose::Visible`], and is asked for what it shows by Policies and roles.
+pub(super) async fn read(
+    cluster: &mut Cluster,
+    request: &ReadAccessLogRequest,
+) -> anyhow::Result<ReadAccessLogResponse> {
+    let page = cluster.control(async |control| control.read_access_log(request.clone()).await).await;
+    let is_for_all_visible = request.filter.as_ref().is_some_and(|filter| filter.whose() == Whose::Visible);
+    if !is_for_all_visible || !page.as_ref().is_err_and(is_unknown_field) {
+        return page;
+    }
+    let mut request = request.clone();
+    request.filter.get_or_insert_default().whose = 0;
+    cluster.control(async |control| control.read_access_log(request.clone()).await).await
+}
+
+/// The period in which one's own records were searched, and need not be again.
+#[derive(Clone, Copy)]
+struct Searched {
+    since: Timestamp,
+    until: Timestamp,
+}
+
 struct Reader {
     request: ReadAccessLogRequest,
     form: Option<Form>,
     shows_ids: bool,
     /// The IDs that the search has found. A ring may have got one of them after its position was taken.
     found: HashSet<String>,
+    /// Set if only the caller's own records are read. Those have no positions.
+    searched: Option<Searched>,
     /// What isn't printed yet, each line with the end of its request.
     lines: Vec<(Option<SystemTime>, String)>,
     warnings: Vec<String>,
@@ -241,9 +281,9 @@ impl Reader {
         let mut request =
             ReadAccessLogRequest { cursor: arguments.cursor.clone().unwrap_or_default(), ..self.request.clone() };
         let mut end = None;
-        let (since, until) = loop {
+        let (since, until, is_own) = loop {
             request.limit = wanted.saturating_sub(self.lines.len()).clamp(1, PAGE_RECORDS) as u32;
-            let page = cluster.control(async |control| control.read_access_log(request.clone()).await).await?;
+            let page = read(cluster, &request).await?;
             let Some((since, until)) = page.since.zip(page.until) else {
                 anyhow::ensure!(request.cursor.is_empty(), TOO_OLD);
                 return Ok(None);
@@ -259,9 +299,10 @@ impl Reader {
             self.warn(page.warnings);
             request.cursor = page.cursor;
             if request.cursor.is_empty() || self.lines.len() >= wanted {
-                break (since, until);
+                break (since, until, page.is_own);
             }
         };
+        self.searched = is_own.then_some(Searched { since, until });
         // The cursor would skip the one record that was read.
         if wanted == 0 {
             return Ok(Some(Vec::new()));
@@ -273,6 +314,9 @@ impl Reader {
             0 => format!("no record matches {covered}"),
             count => format!("{} {covered}", octelium_files::count(count, "record")),
         }];
+        if is_own && !arguments.filter.mine {
+            notes.push("you see only your own calls".to_owned());
+        }
         if !request.cursor.is_empty() {
             notes.push(format!("for older records, add --cursor {}", request.cursor));
         }
@@ -302,7 +346,7 @@ impl Reader {
     async fn catch_up(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let (mut ends, mut has_gap) = (BTreeMap::new(), false);
         loop {
-            let mut read = cluster.control(async |control| control.read_access_log(self.request.clone()).await).await?;
+            let mut read = read(cluster, &self.request).await?;
             if self.request.positions.len() > RINGS_MAX {
                 self.request.positions.clear();
             }
@@ -318,6 +362,38 @@ impl Reader {
             if !has_more {
                 read.warnings.extend(has_gap.then(|| "records are missing: a node overwrote them too soon".to_owned()));
                 self.warn(read.warnings);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Adds the caller's own records that have ended since the last search.
+    async fn search_again(&mut self, cluster: &mut Cluster, last: Searched) -> anyhow::Result<()> {
+        let overlap = Timestamp { seconds: last.until.seconds - OVERLAP_SECONDS, nanos: 0 };
+        let since = if overlap.seconds > last.since.seconds { overlap } else { last.since };
+        let mut request = ReadAccessLogRequest { limit: PAGE_RECORDS as u32, ..self.request.clone() };
+        request.filter.get_or_insert_default().since = Some(since);
+
+        let mut until = None;
+        let mut found = HashSet::new();
+        loop {
+            let page = read(cluster, &request).await?;
+            until = until.or(page.until);
+            for text in &page.records {
+                let id = self.add(text)?;
+                // If a later page fails, the next search must not add it again.
+                self.found.insert(id.clone());
+                found.insert(id);
+            }
+            let is_whole = page.warnings.is_empty();
+            self.warn(page.warnings);
+            request.cursor = page.cursor;
+            if request.cursor.is_empty() {
+                // A node that is missing now may show its records of this period again.
+                if is_whole || self.found.len() > PERIOD_TAIL {
+                    self.found = found;
+                }
+                self.searched = Some(Searched { since, until: until.unwrap_or(last.until) });
                 return Ok(());
             }
         }
@@ -375,7 +451,10 @@ fn line(record: &Value, shows_id: bool) -> String {
     cells.extend(usage.is_object().then(|| format!("{}+{} tokens", usage["inputTokens"], usage["outputTokens"])));
     cells.extend(llm["cost"].as_u64().map(|cost| format!("${}", usage::dollars(cost))));
     cells.extend(record.get("grpcStatus").map(|status| format!("grpc-status {status}")));
-    cells.extend(record.get("error").map(|error| format!("{}: {}", text(&error["code"]), text(&error["cause"]))));
+    cells.extend(record.get("error").map(|error| match error.get("cause") {
+        Some(cause) => format!("{}: {}", text(&error["code"]), text(cause)),
+        None => text(&error["code"]),
+    }));
     cells.extend(llm["attempts"].as_array().into_iter().flatten().filter_map(failed_attempt));
     if common["reason"]["type"] == "APPROVED" {
         cells.push(format!("approved by {}", text(&record["approval"]["approvers"])));

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use octelium_api::control::{SummarizeAccessLogRequest, SummarizeAccessLogResponse as Summary, Traffic};
+use octelium_api::control::{SummarizeAccessLogRequest, SummarizeAccessLogResponse as Summary, Traffic, Whose};
 use serde_json::{Value, json};
 
 use super::{
@@ -68,6 +68,14 @@ async fn fetch(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<S
     let summary = cluster.control(async |control| control.summarize_access_log(request.clone()).await).await;
     if !summary.as_ref().is_err_and(super::logs::is_unknown_field) {
         return summary;
+    }
+    // A node of 0.6.0 knows all but this.
+    if let Some(filter) = request.filter.as_mut().filter(|filter| filter.whose() == Whose::Visible) {
+        filter.whose = 0;
+        let summary = cluster.control(async |control| control.summarize_access_log(request.clone()).await).await;
+        if !summary.as_ref().is_err_and(super::logs::is_unknown_field) {
+            return summary;
+        }
     }
     anyhow::ensure!(!arguments.filter.is_new(), TOO_OLD);
     request.filter.get_or_insert_default().view = 0;

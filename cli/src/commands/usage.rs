@@ -7,12 +7,13 @@ use clap_complete::ArgValueCandidates;
 pub(super) use octelium_api::usage::dollars;
 use octelium_api::{
     caching::Caching,
-    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage, UsageTarget},
+    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage, UsageTarget, Whose},
     usage::{FIGURES, cells, csv, figures, inexact, member, sum},
 };
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use tonic::Code;
 
+use super::logs::is_unknown_field;
 use crate::{
     listing::{self, Listing, Out, Row, Verb, View},
     output, period,
@@ -57,6 +58,9 @@ pub struct Get {
     /// Only requests to this Service
     #[arg(long, value_name = "NAME", value_parser = targets::service_name)]
     service: Option<String>,
+    /// Only your own requests. This needs no permission
+    #[arg(long, conflicts_with = "user")]
+    mine: bool,
     /// Only requests of this User, by name or address
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -134,6 +138,9 @@ pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow:
     for warning in &found.warnings {
         output::warning(warning);
     }
+    if found.is_own && !get.mine {
+        output::note("you see only your own usage");
+    }
     if is_focus {
         return focus::print(&by, &found, cluster.domain(), !get.no_headers);
     }
@@ -173,9 +180,17 @@ async fn fetch(cluster: &mut Cluster, get: &Get, by: &[String]) -> anyhow::Resul
         skip_latest: false,
         is_paged: true,
         with_targets: matches!(get.out, Format::Focus),
+        whose: if get.mine { Whose::Own } else { Whose::Visible }.into(),
         ..SummarizeUsageRequest::default()
     };
-    pages(cluster, request).await
+    match pages(cluster, request.clone()).await {
+        Err(error) if is_unknown_field(&error) && get.mine => {
+            Err(error.context("this node runs an older version, which lacks --mine: upgrade it, or ask another"))
+        }
+        // A node of 0.6.0 shows only what Policies and roles do.
+        Err(error) if is_unknown_field(&error) => pages(cluster, SummarizeUsageRequest { whose: 0, ..request }).await,
+        found => found,
+    }
 }
 
 /// All pages as one report, so that a failure prints no partial one.
@@ -216,6 +231,7 @@ fn append(found: &mut SummarizeUsageResponse, mut page: SummarizeUsageResponse) 
     found.rows.append(&mut page.rows);
     found.targets.append(&mut page.targets);
     found.is_incomplete |= page.is_incomplete;
+    found.is_own = page.is_own;
     page.warnings.retain(|warning| !found.warnings.contains(warning));
     found.warnings.append(&mut page.warnings);
     found.total = Some(sum(found.total.iter().chain(&page.total)));

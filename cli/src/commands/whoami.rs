@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use octelium_api::{
     compose::key::{scope_in_words, services_in_words},
+    control::{ListPermissionsRequest, list_permissions_response::OwnView},
     manifest,
     user::{GetStatusRequest, GetStatusResponse},
 };
@@ -35,6 +36,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     let text = match arguments.out {
         Some(Format::Json) => output::document(&manifest::message_to_json(&status), Format::Json)?,
         Some(Format::Yaml) => manifest::message_to_yaml(&status),
+        None if is_plain_key(&status) => lines(status, cluster.domain()) + own_view(cluster).await,
         None => lines(status, cluster.domain()),
     };
     if let Some(warning) = warning {
@@ -43,12 +45,32 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     Ok(output::result(&text)?)
 }
 
+/// Whether the caller is an API key that administers nothing.
+fn is_plain_key(status: &GetStatusResponse) -> bool {
+    let key = status.session.as_ref().and_then(|session| session.status.as_ref()?.key.as_ref());
+    key.is_some_and(|key| !key.may_administer)
+}
+
+/// The line about what a key may read, if there is anything. A task or an older node refuses the question.
+async fn own_view(cluster: &mut Cluster) -> &'static str {
+    let asked =
+        cluster.control(async |control| control.list_permissions(ListPermissionsRequest::default()).await).await;
+    match asked.map(|answer| answer.own_view()) {
+        Ok(OwnView::Key) => "Sees:      its own balance, usage and calls\n",
+        _ => "",
+    }
+}
+
 /// Warns of the end of what the Session lives by.
 fn ending(status: &GetStatusResponse, now: SystemTime) -> Option<String> {
     let session = status.session.as_ref()?.status.as_ref()?;
     let left = SystemTime::try_from(session.credential_expires_at?).ok()?.duration_since(now).unwrap_or_default();
     let name = &session.credential_ref.as_ref()?.name;
     (left < ENDS_SOON).then(|| {
+        if is_plain_key(status) {
+            let advice = "log in and make another with `octeliumctl create key`, or ask whoever gave it to you";
+            return format!("the key {} expires in {}: {advice}", plain(name), time::span(left));
+        }
         format!(
             "the Credential {0} expires in {1}, and your Session with it: extend it with `octeliumctl set credential {0} spec.expiresAt=TIME`, \
              then create a new token with `octeliumctl create credential {0} --rotate`",

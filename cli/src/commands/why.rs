@@ -16,7 +16,7 @@ use octelium_api::{
 use crate::{
     UsageError, input,
     output::{self, Colour, Format},
-    period,
+    period, rpc,
     session::Cluster,
 };
 
@@ -24,10 +24,11 @@ const BODY_BYTES_MAX: u64 = 1 << 20;
 
 /// The subcommand.
 #[derive(Debug, clap::Args)]
-#[command(group = ArgGroup::new("caller"))]
+#[command(group = ArgGroup::new("caller").requires("words"))]
 pub struct Arguments {
-    /// A request's ID, the gateway's or the provider's. Or, with a caller, [METHOD] URL, where URL may be SERVICE/PATH
-    #[arg(value_name = "ID | [METHOD] URL", required_unless_present = "service", num_args = 1..=2)]
+    /// A request's ID, the gateway's or the provider's. Or, with a caller, [METHOD] URL, where URL may be SERVICE/PATH.
+    /// Default: your own last call that has failed
+    #[arg(value_name = "ID | [METHOD] URL", num_args = 1..=2)]
     words: Vec<String>,
     /// In place of an ID: explain the last request that has failed at this Service
     #[arg(long, value_name = "NAME", conflicts_with_all = ["words", "caller"])]
@@ -140,6 +141,10 @@ fn is_decision_id(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+fn is_invalid(error: &rpc::Error) -> bool {
+    error.code() == tonic::Code::InvalidArgument
+}
+
 async fn print_content(cluster: &mut Cluster, id: &str, out: Option<Format>) -> anyhow::Result<()> {
     let request = ReadCallContentRequest { id: id.to_owned() };
     let content = cluster.control(async |control| control.read_call_content(request.clone()).await).await?;
@@ -162,14 +167,21 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         let hint = "; to ask about a request, give --as USER, --key NAME, --session NAME or --anonymous; for a Service's last failure, --service NAME";
         let id = match &arguments.service {
             Some(service) => last_failure::id(cluster, service).await?,
+            None if words.is_empty() => String::new(),
             None => decision_id(&words.join(" ")).map_err(|message| UsageError(message + hint))?,
         };
         if arguments.content && is_decision_id(&id) {
             return print_content(cluster, &id, arguments.out).await;
         }
-        cluster
-            .control(async |control| control.explain_decision(ExplainDecisionRequest { id: id.clone() }).await)
-            .await?
+        let request = ExplainDecisionRequest { id };
+        match cluster.control(async |control| control.explain_decision(request.clone()).await).await {
+            Err(error) if request.id.is_empty() && error.downcast_ref().is_some_and(is_invalid) => {
+                anyhow::bail!(
+                    "this node runs an older version, which needs an ID or --service: upgrade it, or ask another"
+                )
+            }
+            explained => explained?,
+        }
     };
     if arguments.content {
         return print_content(cluster, &explanation.decision_id, arguments.out).await;

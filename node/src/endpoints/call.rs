@@ -301,8 +301,12 @@ fn status_of(exchange: &Exchange, rejection: &Rejection, needs_roles: bool, no_o
                 Some(NoOwnView::Denied) => cause_of_denial(exchange, false),
                 Some(cause) => Some(cause.to_string()),
             };
-            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
-            Status::permission_denied(format!("a policy does not allow this (decision {}){cause}", exchange.request.id))
+            let id = exchange.request.id;
+            let advice = match cause {
+                Some(cause) => format!(": {cause}"),
+                None => format!("; if it should, ask an administrator to run `octeliumctl why {id}`"),
+            };
+            Status::permission_denied(format!("a policy does not allow this (decision {id}){advice}"))
         }
         _ => Status::unauthenticated("a valid access token is needed: log in with `octeliumctl login`"),
     })

@@ -3,7 +3,10 @@
 use anyhow::Context;
 use octelium_api::{
     Kind,
-    control::{ListPermissionsRequest, list_permissions_request::Question, permission::Answer},
+    control::{
+        ListPermissionsRequest, list_permissions_request::Question, list_permissions_response::OwnView,
+        permission::Answer,
+    },
 };
 
 use crate::{
@@ -53,5 +56,21 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     let permission = response.permissions.first().context("the response lacks the answer")?;
     output::result(&format!("{}\n", permission.answer().as_str_name().to_ascii_lowercase()))?;
     output::note(&plain(&permission.reason));
+    if let Some(note) = own_view(arguments, response.own_view()).filter(|_| permission.answer() != Answer::Yes) {
+        output::note(note);
+    }
     if permission.answer() == Answer::Yes { Ok(()) } else { Err(Differences.into()) }
+}
+
+/// The answer is about resources as manifests have them. This tells what the caller sees of that kind all the same.
+fn own_view(arguments: &Arguments, view: OwnView) -> Option<&'static str> {
+    if arguments.user.is_some() || !matches!(arguments.verb.as_str(), "get" | "list") {
+        return None;
+    }
+    Some(match (arguments.kind, view) {
+        (Kind::Budget, OwnView::User | OwnView::Key) => "`octeliumctl get budgets --mine` shows what you have left",
+        (Kind::Credential, OwnView::User) => "`octeliumctl get keys --mine` shows your own keys",
+        (Kind::Service, OwnView::User) => "`octeliumctl get services --mine` shows those that you may use",
+        _ => return None,
+    })
 }

@@ -1,10 +1,10 @@
 //! Finds the request to explain for a client that shows no ID.
 
-use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest};
+use octelium_api::control::{AccessLogFilter, ReadAccessLogRequest, Whose};
 use serde_json::Value;
 
 use crate::{
-    commands::logs::RECORDED_WITHIN,
+    commands::logs::{self, RECORDED_WITHIN},
     exit::{self, Exit},
     output,
     session::Cluster,
@@ -14,17 +14,22 @@ const RECORDS_MAX: u32 = 500;
 
 pub(super) async fn id(cluster: &mut Cluster, service: &str) -> anyhow::Result<String> {
     tokio::time::sleep(RECORDED_WITHIN).await;
-    let filter = Some(AccessLogFilter { service: service.to_owned(), ..Default::default() });
+    let filter =
+        Some(AccessLogFilter { service: service.to_owned(), whose: Whose::Visible.into(), ..Default::default() });
     let request = ReadAccessLogRequest { filter, limit: RECORDS_MAX, ..Default::default() };
-    let page = cluster.control(async |control| control.read_access_log(request.clone()).await).await?;
+    let page = logs::read(cluster, &request).await?;
     page.warnings.iter().for_each(|warning| output::warning(warning));
 
     let failed = page.records.iter().filter_map(|text| serde_json::from_str::<Value>(text).ok()).find(has_failed);
     failed.and_then(|record| Some(record["metadata"]["id"].as_str()?.to_owned())).ok_or_else(|| {
         let count = page.records.len();
-        let message = format!(
-            "none of the last {count} requests to `{service}` has failed; try `octeliumctl check service {service}`"
-        );
+        let message = if page.is_own {
+            format!("none of your last {count} requests to `{service}` has failed")
+        } else {
+            format!(
+                "none of the last {count} requests to `{service}` has failed; try `octeliumctl check service {service}`"
+            )
+        };
         exit::Error::new(Exit::NotFound, message).into()
     })
 }

@@ -11,7 +11,7 @@ use octelium_actors::{
 };
 use octelium_api::meta::ObjectReference;
 use octelium_consensus::State;
-use octelium_policy::{Effect, OwnedRequest};
+use octelium_policy::{Effect, OwnedRequest, Request};
 use tonic::Code;
 
 use super::{CONTROL, Caller, FORBIDDEN, Rights, methods, methods::Need};
@@ -31,8 +31,8 @@ pub struct Own {
 pub enum NoOwnView {
     /// By the ClusterConfig.
     #[error(
-        "this cluster doesn't show people and keys their own usage, calls and limits; ask an administrator to remove \
-         `spec.authorization.disableOwnViews` with `octeliumctl edit clusterconfig`"
+        "this cluster doesn't show people and keys their own usage, calls and limits; ask an administrator to run \
+         `octeliumctl set clusterconfig --own-views on`"
     )]
     Disabled,
     /// By a rule, a gate or the Session's scopes.
