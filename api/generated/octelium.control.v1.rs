@@ -88,7 +88,7 @@ pub struct Balance {
     /// The length of a window.
     #[prost(uint64, tag = "14")]
     pub window_seconds: u64,
-    /// Whom to ask for more, and which command they would run. Empty for a plugin.
+    /// Whom to ask for more, and which command they would run. Empty for a plugin, and for an anonymous Service.
     #[prost(string, tag = "15")]
     pub advice: ::prost::alloc::string::String,
 }
@@ -411,6 +411,64 @@ impl ::prost::Name for ServiceTerms {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.ServiceTerms".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOfferedModelsRequest {
+    /// Only those of the Service with this name. Default: those of the first 20 Services, beginning with the Namespace `default`.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+}
+impl ::prost::Name for ListOfferedModelsRequest {
+    const NAME: &'static str = "ListOfferedModelsRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOfferedModelsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOfferedModelsRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOfferedModelsResponse {
+    /// By Service and name.
+    #[prost(message, repeated, tag = "1")]
+    pub models: ::prost::alloc::vec::Vec<OfferedModel>,
+    /// The Services whose models are missing.
+    #[prost(message, repeated, tag = "2")]
+    pub unlisted: ::prost::alloc::vec::Vec<list_offered_models_response::Unlisted>,
+}
+/// Nested message and enum types in `ListOfferedModelsResponse`.
+pub mod list_offered_models_response {
+    /// A Service of models that the caller may use, but that gave no list.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Unlisted {
+        /// Its full name.
+        #[prost(string, tag = "1")]
+        pub service: ::prost::alloc::string::String,
+        /// Why, in a sentence.
+        #[prost(string, tag = "2")]
+        pub reason: ::prost::alloc::string::String,
+    }
+    impl ::prost::Name for Unlisted {
+        const NAME: &'static str = "Unlisted";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.ListOfferedModelsResponse.Unlisted".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.ListOfferedModelsResponse.Unlisted".into()
+        }
+    }
+}
+impl ::prost::Name for ListOfferedModelsResponse {
+    const NAME: &'static str = "ListOfferedModelsResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOfferedModelsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOfferedModelsResponse".into()
     }
 }
 /// A name that the caller can ask for, as its first target serves it.
@@ -8245,6 +8303,9 @@ pub struct ListPermissionsRequest {
     /// The name of a User, for whom a Session without Policies of its own is assumed. Default: the calling Session.
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+    /// Answers by this node's state, without asking the leader for newer changes.
+    #[prost(bool, tag = "3")]
+    pub skip_latest: bool,
 }
 /// Nested message and enum types in `ListPermissionsRequest`.
 pub mod list_permissions_request {
@@ -8919,6 +8980,21 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::SummarizeUsageResponse> {
             server::unimplemented()
         }
+        /// What is left of each budget that binds the caller or one of its keys. A key is told only of those that bind itself. It needs no Policy.
+        fn list_balances<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListBalancesRequest>,
+        ) -> ResponseFuture<'f, super::ListBalancesResponse> {
+            server::unimplemented()
+        }
+        /// The models that the caller can ask for, with their prices. Each Service is asked for its list as the caller. It needs no Policy, and
+        /// takes no key.
+        fn list_offered_models<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListOfferedModelsRequest>,
+        ) -> ResponseFuture<'f, super::ListOfferedModelsResponse> {
+            server::unimplemented()
+        }
         /// The prices of a Service's targets, or those of the cluster's table.
         fn list_prices<'s: 'f, 'f>(
             &'s self,
@@ -9286,6 +9362,17 @@ pub mod control_service_server {
                 "/octelium.control.v1.ControlService/SummarizeUsage" => {
                     incoming
                         .unary(self, |service, request| service.summarize_usage(request))
+                }
+                "/octelium.control.v1.ControlService/ListBalances" => {
+                    incoming
+                        .unary(self, |service, request| service.list_balances(request))
+                }
+                "/octelium.control.v1.ControlService/ListOfferedModels" => {
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.list_offered_models(request),
+                        )
                 }
                 "/octelium.control.v1.ControlService/ListPrices" => {
                     incoming.unary(self, |service, request| service.list_prices(request))

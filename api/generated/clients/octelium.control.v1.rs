@@ -989,6 +989,62 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
+        /// What is left of each budget that binds the caller or one of its keys. A key is told only of those that bind itself. It needs no Policy.
+        pub fn list_balances(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListBalancesRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::ListBalancesResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::ListBalancesRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::ListBalancesResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/ListBalances",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// The models that the caller can ask for, with their prices. Each Service is asked for its list as the caller. It needs no Policy, and
+        /// takes no key.
+        pub fn list_offered_models(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListOfferedModelsRequest,
+            >,
+        ) -> ResponseFuture<
+            '_,
+            crate::pb::octelium::control::v1::ListOfferedModelsResponse,
+        > {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::ListOfferedModelsRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::ListOfferedModelsResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/ListOfferedModels",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
         /// The prices of a Service's targets, or those of the cluster's table.
         pub fn list_prices(
             &mut self,

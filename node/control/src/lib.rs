@@ -65,7 +65,12 @@ pub use crate::{
     },
     explain::{models::ModelsQuestion, policy_test, short_forms, tools::ToolsQuestion, upgrade_preview, why},
     identity::{approvals, auth::PrivateCause, connect, login, marks, oauth2, scim, tasks, user_tokens},
-    reports::{access_log, content, last_uses::upkeep::LastUsesFile, traffic::statistics::Statistics},
+    reports::{
+        access_log, content,
+        last_uses::upkeep::LastUsesFile,
+        offered_models::{ModelList, ModelListQuestion},
+        traffic::statistics::Statistics,
+    },
     resources::{certificates, containers, history, owned},
     rpc::grpc::{Grpc, prepare},
 };

@@ -9,6 +9,7 @@ use octelium_actors::{
         TokenLimit,
         budget::{Selected, Spender, task_name},
     },
+    sessions::SessionEntry,
 };
 use octelium_http::{Detail, Headers};
 use octelium_llm::price;
@@ -174,6 +175,16 @@ impl Demand<'_> {
         let reset = pause.unwrap_or_else(|| limit.budget.period.reset_after(self.unix_nanos));
         (Rejection::new(code, cause).with_response(limit.refusal.clone(), pause), Some(Standing { left, reset }))
     }
+}
+
+/// Lets the caller read a refusal's cause, and whom to ask for more if the budget is used up. The record keeps the cause alone.
+pub(crate) fn with_advice(rejection: Rejection, limit: &TokenLimit, session: Option<&SessionEntry>) -> Rejection {
+    let advice = session.filter(|_| rejection.code == Code::BudgetExceeded).and_then(|session| limit.advice(session));
+    let told = match advice {
+        Some(advice) => format!("{}. {advice}", rejection.cause),
+        None => rejection.cause.clone(),
+    };
+    rejection.with_detail(Detail::Advice(told))
 }
 
 /// No wait helps a request that is larger than the whole budget, or whose budget never renews.

@@ -19,12 +19,11 @@ use octelium_actors::{
             budget::{Selected, Spender},
         },
     },
-    sessions::SessionEntry,
     usage::{self, Names, Sums},
 };
 use octelium_api::usage::TEAM_PAYER;
 use octelium_consensus::state::usage::{API, API_OF_TOOL};
-use octelium_http::{Detail, Response};
+use octelium_http::Response;
 use smallvec::SmallVec;
 use tokio::time::timeout;
 
@@ -227,11 +226,7 @@ impl Admission<'_> {
     /// An API has callers from outside. A total that isn't theirs would tell them how much business its owner does.
     fn is_hidden(&self, limit: &TokenLimit) -> bool {
         let Self { cx, spender, item, .. } = self;
-        let is_insider = |session: &SessionEntry| {
-            let own = || session.principal.team_at(cx.route, Some(item.operation)).map(|team| team.name);
-            limit.team.is_none() || limit.team.as_deref() == own()
-        };
-        let may_read = limit.is_personal || spender.session.is_some_and(is_insider);
+        let may_read = limit.may_tell_api_caller(spender.session, cx.route, Some(item.operation));
         !may_read || limit.is_hidden(spender.session, cx.route, item.operation)
     }
 
@@ -284,11 +279,11 @@ impl Admission<'_> {
         let demand = Demand { limit, needed, is_hidden: self.is_hidden(limit), unix_nanos: self.unix_nanos };
         let (rejection, standing) = refuse(proxy, &demand, refused);
         reservations.extend(standing.map(|standing| self.reservation(limit, None, standing)));
-        Err(rejection)
+        Err(budgets::with_advice(rejection, limit, self.spender.session))
     }
 }
 
-/// A refusal whose caller reads its cause, and when the Budget renews.
+/// A refusal whose cause says when the Budget renews.
 fn refuse(proxy: &Proxy, demand: &Demand<'_>, refused: Refused) -> (Rejection, Option<Standing>) {
     let Demand { limit, needed, unix_nanos, .. } = *demand;
     let exceeded = |left| {
@@ -307,8 +302,7 @@ fn refuse(proxy: &Proxy, demand: &Demand<'_>, refused: Refused) -> (Rejection, O
     {
         rejection.cause = format!("{}; it renews at {time}", rejection.cause);
     }
-    let advice = Detail::Advice(rejection.cause.clone());
-    (rejection.with_detail(advice), standing)
+    (rejection, standing)
 }
 
 /// Notes that a request is about to be served. Returns what it must wait for first, if a crash could otherwise lose too much.

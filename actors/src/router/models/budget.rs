@@ -120,8 +120,18 @@ impl Amounts {
             limit.budget.unit = unit(spec);
             limit.budget.limit = amount;
             let is_personal = subject.is_some() || !part.is_empty();
+            let is_users_only_amount = matches!(subject, Some((Kind::User, _))) && spec.per_user.is_empty();
+            let takes_exceptions = part == "per-user" || part.is_empty() && is_users_only_amount;
             let needs_cluster_prices = needs_cluster_prices(spec);
-            Ok(Arc::new(TokenLimit { part, revision, team: team.clone(), is_personal, needs_cluster_prices, ..limit }))
+            Ok(Arc::new(TokenLimit {
+                part,
+                revision,
+                team: team.clone(),
+                is_personal,
+                takes_exceptions,
+                needs_cluster_prices,
+                ..limit
+            }))
         };
         let optional =
             |amount: &str, member, part| (!amount.is_empty()).then(|| limit(amount, member, part)).transpose();

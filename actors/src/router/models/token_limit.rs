@@ -15,7 +15,8 @@ use octelium_api::{
             },
         },
     },
-    duration,
+    duration, name,
+    team::members_budget,
     validate::Violation,
 };
 use octelium_consensus::state::budgets::Series;
@@ -45,6 +46,8 @@ pub struct TokenLimit {
     pub team: Option<Box<str>>,
     /// Whether each of its accounts is one caller's own.
     pub is_personal: bool,
+    /// Whether an exception for the caller's User replaces it.
+    pub takes_exceptions: bool,
     /// Whether it counts only at the cluster's prices. A team could otherwise spend everybody's money with one call.
     pub needs_cluster_prices: bool,
     /// Whether it only records what it would do.
@@ -99,6 +102,7 @@ impl TokenLimit {
             is_shadow: plugin.is_shadow,
             condition,
             is_personal: !matches!(key, Key::Eval(_)),
+            takes_exceptions: false,
             needs_cluster_prices: false,
             key,
             scope: block.scope(),
@@ -180,6 +184,38 @@ impl TokenLimit {
         let is_foreign_to_host =
             route.team().is_some_and(|host| !self.is_plugin() && self.team.as_deref() != Some(host));
         is_foreign_to_host || self.is_foreign(session, route, model)
+    }
+
+    /// Whether its amounts are the caller's own or its team's, in a request that is no call to a model. `operation` may be unknown.
+    pub fn may_tell_api_caller(&self, session: Option<&SessionEntry>, route: &Route, operation: Option<&str>) -> bool {
+        let is_insider = |session: &SessionEntry| {
+            let own = || session.principal.team_at(route, operation).map(|team| team.name);
+            self.team.is_none() || self.team.as_deref() == own()
+        };
+        self.is_personal || session.is_some_and(is_insider)
+    }
+
+    /// Whom the caller can ask for more, and which command they would run. `None` unless it is a Budget's total or amount for a User.
+    #[cold]
+    pub fn advice(&self, session: &SessionEntry) -> Option<String> {
+        let budget = self.budget.shared_as.as_deref().and_then(octelium_api::budget::name_of)?;
+        if self.is_shadow || self.is_of_task() {
+            return None;
+        }
+
+        let user = &session.user.reference.name;
+        // A team's owners change only the Budgets that have its name.
+        let owner = name::suffix(budget);
+        let command = match owner {
+            Some(team) if self.part == "per-user" && budget == members_budget(team) => {
+                format!("set member {user} --team {team} --amount AMOUNT")
+            }
+            _ if self.takes_exceptions => format!("create exception {user} --budget {budget} --amount AMOUNT"),
+            _ if self.part.is_empty() => format!("set budget {budget} --total AMOUNT"),
+            _ => return None,
+        };
+        let whom = owner.map_or_else(|| "an administrator".to_owned(), |team| format!("an owner of team `{team}`"));
+        Some(format!("For more, ask {whom} to run `octeliumctl {command}`."))
     }
 
     /// The key under which a caller's requests count; `None` if only a request can tell.

@@ -51,6 +51,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     let request = ListPermissionsRequest {
         questions: vec![Question { verb: arguments.verb.clone(), kind: arguments.kind.name().to_owned(), name }],
         user: arguments.user.clone().unwrap_or_default(),
+        skip_latest: false,
     };
     let response = cluster.control(async |control| control.list_permissions(request.clone()).await).await?;
     let permission = response.permissions.first().context("the response lacks the answer")?;

@@ -196,6 +196,20 @@ impl control::control_service_server::ControlService for Cluster {
         Err(Status::unimplemented("tested with a real node"))
     }
 
+    async fn list_balances(
+        &self,
+        _: Request<control::ListBalancesRequest>,
+    ) -> Result<Response<control::ListBalancesResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
+    async fn list_offered_models(
+        &self,
+        _: Request<control::ListOfferedModelsRequest>,
+    ) -> Result<Response<control::ListOfferedModelsResponse>, Status> {
+        Err(Status::unimplemented("tested with a real node"))
+    }
+
     async fn list_permissions(
         &self,
         _: Request<control::ListPermissionsRequest>,

@@ -36,7 +36,9 @@ pub async fn list(
     if request.questions.len() > QUESTIONS_MAX {
         return Err(Rejection::at("questions", format!("at most {QUESTIONS_MAX}")));
     }
-    inner.store.catch_up_views().await?;
+    if !request.skip_latest {
+        inner.store.catch_up_views().await?;
+    }
     let (state, own) = (inner.store.state(), actor.rights());
     let names_rules = own.may(CORE, "GetPolicy");
     let rights = match own.user_name(&state, &request.user, "user")?.as_str() {

@@ -31,7 +31,10 @@ use crate::{
         members, offboarding, tasks, user_tokens,
     },
     probes,
-    reports::{access_log, batches, cache, content, erasure, models, prices, rate_limits, scope, traffic, usage},
+    reports::{
+        access_log, balances, batches, cache, content, erasure, models, offered_models, prices, rate_limits, scope,
+        traffic, usage,
+    },
     resources::{apply, certificates, history, lock, price_table, user_names, wait},
     rpc::{
         call::{actor, report},
@@ -372,6 +375,29 @@ serve!(impl ControlService for ControlApi {
         let actor = actor(&request, SERVICE, "ResetRateLimits")?;
         self.name_counted_user(&actor, request.get_mut().selector.as_mut())?;
         Ok(Response::new(rate_limits::reset(&self.0, &actor, request.get_ref()).await?))
+    }
+
+    async fn list_balances(
+        &self,
+        request: Request<api::ListBalancesRequest>,
+    ) -> Result<Response<api::ListBalancesResponse>, Status> {
+        let rights = actor(&request, SERVICE, "ListBalances")?.rights();
+        let own = rights.require_own()?;
+        if request.get_ref().with_services {
+            rights.require_person()?;
+        }
+        Ok(Response::new(balances::list(&self.0, own, request.into_inner()).await?))
+    }
+
+    async fn list_offered_models(
+        &self,
+        request: Request<api::ListOfferedModelsRequest>,
+    ) -> Result<Response<api::ListOfferedModelsResponse>, Status> {
+        let rights = actor(&request, SERVICE, "ListOfferedModels")?.rights();
+        rights.require_own()?;
+        let logins = Logins(self.0.clone());
+        let routes = logins.services_of_models(&rights.require_person()?, &request.get_ref().service).await?;
+        Ok(Response::new(offered_models::list(&self.0, routes, request.extensions().get()).await?))
     }
 
     async fn list_prices(

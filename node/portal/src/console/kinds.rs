@@ -133,7 +133,7 @@ impl Console {
             name: (*name).to_owned(),
         };
         let request =
-            ListPermissionsRequest { questions: questions.iter().map(question).collect(), user: String::new() };
+            ListPermissionsRequest { questions: questions.iter().map(question).collect(), ..Default::default() };
         let only_reads = questions.iter().all(|(verb, ..)| *verb == "list");
         let answers = match !questions.is_empty() && (only_reads || self.may(api::APPLY).await) {
             true => self.read(api::LIST_PERMISSIONS, request).await.unwrap_or_default().permissions,

@@ -297,7 +297,7 @@ pub(super) async fn reserve(
         let demand = Demand { limit: &limit.0, needed, is_hidden, unix_nanos: plan.unix_nanos };
         let (rejection, standing) = demand.refuse(proxy, refused, |left| exceeded(&limit.0, needed, left));
         meter.borrow_mut().budgets.extend(standing.map(|standing| Held::refused(&limit, standing, is_hidden)));
-        return Err(rejection);
+        return Err(budgets::with_advice(rejection, &limit.0, exchange.session().map(AsRef::as_ref)));
     }
     Ok(())
 }

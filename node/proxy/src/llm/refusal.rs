@@ -77,6 +77,11 @@ fn with_refusal<T>(call: &Call, rejection: &Rejection, status: u16, id: Id, writ
     );
     let place = call.place.get().map_or("", AsRef::as_ref);
     let message = match () {
+        () if code == Code::BudgetExceeded
+            && let Some(told) = crate::respond::told(rejection) =>
+        {
+            told
+        }
         () if is_public => rejection.cause.clone(),
         () if code == Code::RateLimitUnavailable && report.is_refused_by_budget => rejection.cause.clone(),
         () if let Some(told) = crate::respond::told(rejection) => told,

@@ -23,6 +23,8 @@ pub enum Need {
     Rehearsal,
     /// It asks the providers of models.
     Models,
+    /// It asks Services for their lists of models, as its caller.
+    ModelLists,
     /// It shows prompts, so each call leaves a record that names what it asked for.
     Audit,
 }
@@ -43,6 +45,7 @@ pub fn of(path: &str) -> Option<Need> {
         "/octelium.control.v1.ControlService/PreviewTools" => Some(Need::Tools),
         "/octelium.control.v1.ControlService/ExplainRequest" => Some(Need::Rehearsal),
         "/octelium.control.v1.ControlService/CheckModels" => Some(Need::Models),
+        "/octelium.control.v1.ControlService/ListOfferedModels" => Some(Need::ModelLists),
         "/octelium.control.v1.ControlService/ReadCallContent" => Some(Need::Audit),
         "/octelium.api.main.user.v1.MainService/Connect" => Some(Need::Tunnel),
         _ => grpc::parse_path(path)

@@ -4,10 +4,11 @@ use std::{rc::Rc, time::Duration};
 
 use futures_util::{FutureExt, future::LocalBoxFuture};
 use http::Extensions;
-use octelium_control::{ModelsQuestion, ToolsQuestion};
+use octelium_control::{ModelList, ModelListQuestion, ModelsQuestion, ToolsQuestion};
 use octelium_proxy::{
     Proxy, boxed,
     exchange::{self, Exchange},
+    playground::Visitor,
 };
 use tokio::{sync::mpsc, time::timeout};
 
@@ -17,7 +18,7 @@ use super::needs::Need;
 /// other explanation.
 const LISTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Lets a call with these `extensions` ask one question. Returns what answers it; `None` if the method has none.
+/// Lets a call with these `extensions` ask its questions. Returns what answers them; `None` if the method has none.
 pub fn offer(
     need: Need,
     proxy: &Rc<Proxy>,
@@ -28,6 +29,7 @@ pub fn offer(
     Some(match need {
         Need::Tools => preview_tools(proxy, cause(), channel(extensions)).boxed_local(),
         Need::Models => check_models(proxy, (cause(), exchange.caller.clone()), channel(extensions)).boxed_local(),
+        Need::ModelLists => list_models(proxy, cause(), exchange.caller.clone()?, channel(extensions)).boxed_local(),
         Need::Rehearsal => rehearse(proxy, channel(extensions)).boxed_local(),
         _ => return None,
     })
@@ -53,6 +55,23 @@ async fn check_models(
     if let Some(ModelsQuestion { request, reply }) = questions.recv().await {
         let checked = boxed::check_models(&proxy, (&cause, caller), &request).await;
         reply.send(checked.map_err(|error| error.to_string())).ok(); // the call may have ended
+    }
+}
+
+/// Sends the same requests as the portal's page of a Service, so both show the same names.
+async fn list_models(
+    proxy: Rc<Proxy>,
+    cause: exchange::Request,
+    caller: exchange::Caller,
+    mut questions: mpsc::Receiver<ModelListQuestion>,
+) {
+    while let Some(ModelListQuestion { route, reply }) = questions.recv().await {
+        let listed = match Visitor::new(&proxy, &cause, caller.clone(), route) {
+            Ok(visitor) => visitor.models().await,
+            Err(problem) => Err(problem),
+        };
+        let listed = listed.map(|(names, config)| ModelList { names, config });
+        reply.send(listed.map_err(|problem| problem.message)).ok(); // the call may have ended
     }
 }
 

@@ -177,7 +177,8 @@ async fn a_teams_rule_on_resources_reveals_none_of_others() {
         .await;
     let questions =
         ["bea", "root", "nobody"].map(|name| Question { verb: "get".into(), kind: "User".into(), name: name.into() });
-    let request = ListPermissionsRequest { questions: questions.into(), user: "probe.payments".into() };
+    let request =
+        ListPermissionsRequest { questions: questions.into(), user: "probe.payments".into(), skip_latest: false };
     let answers = teams.ann.control().list_permissions(request).await.unwrap().into_inner().permissions;
     assert!(answers.len() == 3 && answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
 }

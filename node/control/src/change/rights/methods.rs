@@ -47,6 +47,8 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
         }
         (CONTROL, "ReadAccessLog" | "SummarizeAccessLog" | "SummarizeUsage" | "ExplainDecision") => Need::ReportOrOwn,
         (USER, "GetStatus") => Need::Own,
+        (CONTROL, "ListBalances") => Need::Own,
+        (CONTROL, "ListOfferedModels") => Need::Person,
         (
             CONTROL,
             "GetTraffic" | "ListServiceHealth" | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices"

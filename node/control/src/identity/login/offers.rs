@@ -1,4 +1,4 @@
-//! What the portal tells a person about one Service: whether it is for them, its models' prices, and its CA.
+//! What a person is told about a Service: whether it is for them, its models' prices, and its CA.
 
 use std::sync::Arc;
 
@@ -6,11 +6,17 @@ use octelium_actors::{
     router::{EffectiveConfig, Route},
     sessions::SessionEntry,
 };
-use octelium_api::control::OfferedModel;
+use octelium_api::{Kind, control::OfferedModel, name};
 pub use octelium_llm::Protocol;
+use tonic::Status;
 
 use super::{Logins, Reason, Refusal};
-use crate::{Control, identity::caller_view::CallerView, reports::offered_models};
+use crate::{
+    Control,
+    change::rejection::Rejection,
+    identity::caller_view::CallerView,
+    reports::offered_models::{self, ModelList},
+};
 
 /// Returns the cluster's CA in PEM, if that signs the certificate of this host.
 pub type OwnAuthority = Box<dyn Fn(&Control, &str) -> Option<String> + Send + Sync>;
@@ -24,6 +30,33 @@ impl Logins {
         route.ok_or_else(|| Reason::NotFound.because("the person has no such public Service"))
     }
 
+    /// The person's Services of models, or only the one that is `wanted`.
+    pub(crate) async fn services_of_models(
+        &self,
+        session: &Arc<SessionEntry>,
+        wanted: &str,
+    ) -> Result<Vec<Arc<Route>>, Status> {
+        if wanted.is_empty() {
+            let mut all = self.services(session).await?;
+            all.retain(|route| route.llm.is_some());
+            return Ok(all);
+        }
+
+        if let Some(violation) = name::violation(Kind::Service, wanted) {
+            return Err(Rejection::at("service", violation).into());
+        }
+        let view = CallerView::of(&self.0, session.clone());
+        let full = view.find("", wanted)?.object.name();
+        let route = view.routes.service(full).filter(|route| route.llm.is_some());
+        let route = route.ok_or_else(|| Rejection::at("service", format!("`{full}` serves no models")))?;
+        Ok(vec![route.clone()])
+    }
+
+    /// Some models that the person can ask for, for examples. Nothing is sent, so it is empty if only a request can tell.
+    pub fn example_models(&self, session: &SessionEntry, route: &Route) -> Vec<OfferedModel> {
+        offered_models::examples(route, session, self.0.store.now().unix_nanos())
+    }
+
     /// Looks up the names of a Service's list in the configuration that has served that.
     pub async fn describe_models(
         &self,
@@ -31,10 +64,7 @@ impl Logins {
         config: Option<Arc<EffectiveConfig>>,
         names: Vec<String>,
     ) -> Result<Vec<OfferedModel>, Refusal> {
-        let now = self.now_unix();
-        let describe = move |name| offered_models::describe(&route, config.as_deref(), name, now);
-        let listing = self.0.one_listing(move || names.into_iter().map(describe).collect());
-        listing.await.map_err(|status| Reason::Unavailable.because(status.message()))
+        Ok(offered_models::describe_all(&self.0, route, ModelList { names, config }).await?)
     }
 
     /// The cluster's CA in PEM, if callers of this host must trust it.

@@ -74,7 +74,7 @@ impl Logins {
         request: ListBalancesRequest,
     ) -> Result<ListBalancesResponse, Refusal> {
         let own = self.own(session).map_err(|status| Reason::NotOffered.because(status.message()))?;
-        Ok(balances::list(&self.0, own.session, request).await?)
+        Ok(balances::list(&self.0, own, request).await?)
     }
 
     /// What `SummarizeUsage` tells the person of their own usage, as far as the nodes have reported it.

@@ -235,6 +235,7 @@ impl Moment {
                 unit: unit.into(),
                 spent: (key.is_some() && !terms.is_local).then(spent),
                 is_hidden: true,
+                advice: session.and_then(|session| limit.advice(session)).unwrap_or_default(),
                 ..in_period(held, &terms.period, self.unix_nanos)
             };
             Account { balance, limit: terms.limit, cost_min }
@@ -242,7 +243,9 @@ impl Moment {
 
         // At an anonymous Service, the limit doesn't know who asks.
         let is_foreign = limit.is_foreign(session, route, model) || is_of_team && session.is_none() && spec.is_some();
-        account.balance.is_hidden &= is_foreign;
+        // As in the API's responses, since a team's total would tell its customers how much business it does.
+        let is_for_customer = model.is_empty() && !limit.may_tell_api_caller(session, route, None);
+        account.balance.is_hidden &= is_foreign || is_for_customer;
         account.cost_min = account.cost_min.min(cost_min);
         // Plugins that share an account each have their own limit.
         account.limit = account.limit.min(terms.limit);

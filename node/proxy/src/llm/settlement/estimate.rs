@@ -8,6 +8,7 @@ use std::{
 
 use octelium_actors::{
     router::models::{OUTPUT_DEFAULT, TokenLimit},
+    sessions::SessionEntry,
     stored::Part,
     usage::Sums,
 };
@@ -39,6 +40,8 @@ pub(super) struct Demand {
     pub amount: u64,
     /// See [`TokenLimit::is_hidden`].
     pub is_hidden: bool,
+    /// Whose batch it is.
+    pub session: Option<Arc<SessionEntry>>,
     /// The places of the parts that count in it.
     pub parts: Vec<u32>,
 }
@@ -113,7 +116,7 @@ impl Estimate {
         }
         let mut demands = Vec::new();
         for (limit, key) in plan.limits.iter().chain(&shadows).filter(|(limit, _)| candidate.coverage.has(limit)) {
-            let Some(place) = self.demand(limit, key) else { continue };
+            let Some(place) = self.demand(limit, key, line.session()) else { continue };
             // With a maximum, a default budget reserves the usual output, which many requests together come close to.
             let output_max = candidate.output_max.or(Some(limit.output_default));
             let need = Need::new(limit, &plan.prompt, &plan.model, endpoint);
@@ -136,7 +139,7 @@ impl Estimate {
         Ok(())
     }
 
-    fn demand(&mut self, limit: &Arc<TokenLimit>, key: &Rc<str>) -> Option<usize> {
+    fn demand(&mut self, limit: &Arc<TokenLimit>, key: &Rc<str>, session: Option<&Arc<SessionEntry>>) -> Option<usize> {
         let known = self.demands.iter().position(|demand| demand.limit.is_same(limit) && demand.key == *key);
         if known.is_some() || limit.is_shadow && (limit.budget.is_local || self.demands.len() >= DETAILED_MAX) {
             return known;
@@ -146,6 +149,7 @@ impl Estimate {
             key: key.clone(),
             amount: 0,
             is_hidden: false,
+            session: session.cloned(),
             parts: Vec::new(),
         });
         Some(self.demands.len() - 1)

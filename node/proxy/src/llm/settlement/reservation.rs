@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     Proxy,
-    budgets::{amount, may_fit_later, name, without_amounts},
+    budgets::{amount, may_fit_later, name, with_advice, without_amounts},
     decision::shadow::{Kind, Shadows},
     exchange::Exchange,
     llm::{meter::Account, shadow, stored::provenance},
@@ -236,8 +236,9 @@ impl Demand {
             }
         };
         let cause = if self.is_hidden { without_amounts(limit, code) } else { cause };
-        Rejection::new(code, cause)
-            .with_response(limit.refusal.clone(), pause.filter(|_| may_fit_later(limit, self.amount)))
+        let rejection = Rejection::new(code, cause)
+            .with_response(limit.refusal.clone(), pause.filter(|_| may_fit_later(limit, self.amount)));
+        with_advice(rejection, limit, self.session.as_deref())
     }
 }
 
