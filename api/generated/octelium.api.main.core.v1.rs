@@ -121,6 +121,10 @@ pub mod namespace {
             /// At most 100. Default: none. Since level 19.
             #[prost(message, repeated, tag = "13")]
             pub audiences: ::prost::alloc::vec::Vec<team::Audience>,
+            /// Lets its owners invite the cluster's people as members, and remove members. Whoever joins gets all that rules give to the
+            /// team. Default: false. Since level 31.
+            #[prost(bool, tag = "14")]
+            pub owners_manage_members: bool,
         }
         /// Nested message and enum types in `Team`.
         pub mod team {
@@ -299,11 +303,44 @@ pub mod namespace {
         }
     }
     /// What became of a Namespace.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Status {
         /// Its team is suspended. Since level 14.
         #[prost(bool, tag = "10000")]
         pub is_locked: bool,
+        /// The names of the Users who have accepted an invitation. They are members, like those in `spec.team.members`. At most 1000.
+        /// Since level 31.
+        #[prost(string, repeated, tag = "10001")]
+        pub joined_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Those that nobody has answered. At most 100. Since level 31.
+        #[prost(message, repeated, tag = "10002")]
+        pub invitations: ::prost::alloc::vec::Vec<status::Invitation>,
+    }
+    /// Nested message and enum types in `Status`.
+    pub mod status {
+        /// An offer to become a member of its team.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+        pub struct Invitation {
+            /// It is for the User that has this `spec.email`, now or later.
+            #[prost(string, tag = "1")]
+            pub email: ::prost::alloc::string::String,
+            /// The name of the User who has made it.
+            #[prost(string, tag = "2")]
+            pub invited_by: ::prost::alloc::string::String,
+            /// When it ends.
+            #[prost(message, optional, tag = "3")]
+            pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+        }
+        impl ::prost::Name for Invitation {
+            const NAME: &'static str = "Invitation";
+            const PACKAGE: &'static str = "octelium.api.main.core.v1";
+            fn full_name() -> ::prost::alloc::string::String {
+                "octelium.api.main.core.v1.Namespace.Status.Invitation".into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "/octelium.api.main.core.v1.Namespace.Status.Invitation".into()
+            }
+        }
     }
     impl ::prost::Name for Status {
         const NAME: &'static str = "Status";

@@ -940,6 +940,11 @@ pub struct ListTeamMembersResponse {
     /// How many there are, including those that `limit` leaves out.
     #[prost(uint32, tag = "2")]
     pub total: u32,
+    /// A team's open invitations. Only a request without `after` gets them.
+    #[prost(message, repeated, tag = "3")]
+    pub invitations: ::prost::alloc::vec::Vec<
+        super::super::api::main::core::v1::namespace::status::Invitation,
+    >,
 }
 impl ::prost::Name for ListTeamMembersResponse {
     const NAME: &'static str = "ListTeamMembersResponse";
@@ -975,6 +980,9 @@ pub struct Membership {
     /// For a Group's member: its own `spec.groups` has the Group.
     #[prost(bool, tag = "7")]
     pub is_direct: bool,
+    /// The User has accepted an invitation, and may leave.
+    #[prost(bool, tag = "8")]
+    pub is_joined: bool,
 }
 impl ::prost::Name for Membership {
     const NAME: &'static str = "Membership";
@@ -984,6 +992,235 @@ impl ::prost::Name for Membership {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "/octelium.control.v1.Membership".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTeamMembersRequest {
+    /// The name of the team's Namespace.
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+    /// The email addresses to invite, in any case. An open invitation is renewed. At most 100.
+    #[prost(string, repeated, tag = "2")]
+    pub invite: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names or addresses of members to remove, and the addresses of invitations to withdraw. At most 100.
+    #[prost(string, repeated, tag = "3")]
+    pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only says what would happen.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+impl ::prost::Name for ChangeTeamMembersRequest {
+    const NAME: &'static str = "ChangeTeamMembersRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ChangeTeamMembersRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ChangeTeamMembersRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeTeamMembersResponse {
+    /// One for each entry of `remove`, and then of `invite`.
+    #[prost(message, repeated, tag = "1")]
+    pub items: ::prost::alloc::vec::Vec<change_team_members_response::Item>,
+}
+/// Nested message and enum types in `ChangeTeamMembersResponse`.
+pub mod change_team_members_response {
+    /// What became of one person.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Item {
+        /// How it ended.
+        #[prost(enumeration = "item::Outcome", tag = "1")]
+        pub outcome: i32,
+        /// The same in a sentence that begins with the person, with what to do.
+        #[prost(string, tag = "2")]
+        pub message: ::prost::alloc::string::String,
+    }
+    /// Nested message and enum types in `Item`.
+    pub mod item {
+        /// How it ended.
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum Outcome {
+            /// It is as the request wants it.
+            Done = 0,
+            /// The person stays a member in a way that this method can't end.
+            Stays = 1,
+            /// There is no such member or invitation to remove.
+            Missing = 2,
+        }
+        impl Outcome {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Done => "DONE",
+                    Self::Stays => "STAYS",
+                    Self::Missing => "MISSING",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "DONE" => Some(Self::Done),
+                    "STAYS" => Some(Self::Stays),
+                    "MISSING" => Some(Self::Missing),
+                    _ => None,
+                }
+            }
+        }
+    }
+    impl ::prost::Name for Item {
+        const NAME: &'static str = "Item";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.ChangeTeamMembersResponse.Item".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.ChangeTeamMembersResponse.Item".into()
+        }
+    }
+}
+impl ::prost::Name for ChangeTeamMembersResponse {
+    const NAME: &'static str = "ChangeTeamMembersResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ChangeTeamMembersResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ChangeTeamMembersResponse".into()
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOwnTeamsRequest {}
+impl ::prost::Name for ListOwnTeamsRequest {
+    const NAME: &'static str = "ListOwnTeamsRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOwnTeamsRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOwnTeamsRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOwnTeamsResponse {
+    /// The teams of which the caller is a member or owner, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub teams: ::prost::alloc::vec::Vec<Membership>,
+    /// The open invitations to the caller's address, by team.
+    #[prost(message, repeated, tag = "2")]
+    pub offers: ::prost::alloc::vec::Vec<list_own_teams_response::Offer>,
+}
+/// Nested message and enum types in `ListOwnTeamsResponse`.
+pub mod list_own_teams_response {
+    /// A team that has invited the caller.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Offer {
+        /// The name of the team.
+        #[prost(string, tag = "1")]
+        pub team: ::prost::alloc::string::String,
+        /// The invitation.
+        #[prost(message, optional, tag = "2")]
+        pub invitation: ::core::option::Option<
+            super::super::super::api::main::core::v1::namespace::status::Invitation,
+        >,
+        /// What joining means, in sentences to show before the person agrees.
+        #[prost(string, repeated, tag = "3")]
+        pub terms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    impl ::prost::Name for Offer {
+        const NAME: &'static str = "Offer";
+        const PACKAGE: &'static str = "octelium.control.v1";
+        fn full_name() -> ::prost::alloc::string::String {
+            "octelium.control.v1.ListOwnTeamsResponse.Offer".into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "/octelium.control.v1.ListOwnTeamsResponse.Offer".into()
+        }
+    }
+}
+impl ::prost::Name for ListOwnTeamsResponse {
+    const NAME: &'static str = "ListOwnTeamsResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOwnTeamsResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOwnTeamsResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTeamRequest {
+    /// The name of the team that has invited the caller.
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+}
+impl ::prost::Name for JoinTeamRequest {
+    const NAME: &'static str = "JoinTeamRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.JoinTeamRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.JoinTeamRequest".into()
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinTeamResponse {}
+impl ::prost::Name for JoinTeamResponse {
+    const NAME: &'static str = "JoinTeamResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.JoinTeamResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.JoinTeamResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveTeamRequest {
+    /// The name of a team that the caller has joined, or that has invited the caller.
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+}
+impl ::prost::Name for LeaveTeamRequest {
+    const NAME: &'static str = "LeaveTeamRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.LeaveTeamRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.LeaveTeamRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveTeamResponse {
+    /// What has ended, in a sentence.
+    #[prost(string, tag = "1")]
+    pub message: ::prost::alloc::string::String,
+}
+impl ::prost::Name for LeaveTeamResponse {
+    const NAME: &'static str = "LeaveTeamResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.LeaveTeamResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.LeaveTeamResponse".into()
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8789,6 +9026,35 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::ListTeamMembersResponse> {
             server::unimplemented()
         }
+        /// Invites people to a team, and removes its members. It is decided as a change of `spec.team.members`, which the team's owners may make
+        /// here if it has `ownersManageMembers`. The answer doesn't tell whether anybody has an invited address.
+        fn change_team_members<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ChangeTeamMembersRequest>,
+        ) -> ResponseFuture<'f, super::ChangeTeamMembersResponse> {
+            server::unimplemented()
+        }
+        /// The caller's teams and invitations. Like the next two, it needs a person's own log-in and no rule, but a rule can deny it.
+        fn list_own_teams<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListOwnTeamsRequest>,
+        ) -> ResponseFuture<'f, super::ListOwnTeamsResponse> {
+            server::unimplemented()
+        }
+        /// Accepts an invitation to a team.
+        fn join_team<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::JoinTeamRequest>,
+        ) -> ResponseFuture<'f, super::JoinTeamResponse> {
+            server::unimplemented()
+        }
+        /// Leaves a team that the caller has joined, or declines its invitation.
+        fn leave_team<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::LeaveTeamRequest>,
+        ) -> ResponseFuture<'f, super::LeaveTeamResponse> {
+            server::unimplemented()
+        }
         /// What a User has, and the tokens that it has made for others. It has only what the caller could read with other methods.
         fn get_offboarding<'s: 'f, 'f>(
             &'s self,
@@ -9232,6 +9498,23 @@ pub mod control_service_server {
                             self,
                             |service, request| service.list_team_members(request),
                         )
+                }
+                "/octelium.control.v1.ControlService/ChangeTeamMembers" => {
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.change_team_members(request),
+                        )
+                }
+                "/octelium.control.v1.ControlService/ListOwnTeams" => {
+                    incoming
+                        .unary(self, |service, request| service.list_own_teams(request))
+                }
+                "/octelium.control.v1.ControlService/JoinTeam" => {
+                    incoming.unary(self, |service, request| service.join_team(request))
+                }
+                "/octelium.control.v1.ControlService/LeaveTeam" => {
+                    incoming.unary(self, |service, request| service.leave_team(request))
                 }
                 "/octelium.control.v1.ControlService/GetOffboarding" => {
                     incoming

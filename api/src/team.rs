@@ -5,9 +5,12 @@ pub mod fields;
 use crate::{
     Kind, Object,
     budget::{ledger_uid, limited_team},
-    core::namespace::spec::{
-        self,
-        team::{Members, SharedService},
+    core::namespace::{
+        spec::{
+            self,
+            team::{Members, SharedService},
+        },
+        status::Invitation,
     },
     name,
 };
@@ -42,6 +45,8 @@ pub struct Team<'a> {
     pub is_locked: bool,
     /// `spec.team`.
     pub spec: &'a spec::Team,
+    /// The names of the Users who are members because they have accepted an invitation.
+    pub joined: &'a [String],
 }
 
 /// What a User is to a team. An owner may do all that a viewer may.
@@ -74,6 +79,7 @@ impl<'a> Team<'a> {
             ledger_uid: ledger_uid(namespace),
             is_locked,
             spec: resource.spec.as_ref()?.team.as_ref()?,
+            joined: resource.status.as_ref().map_or(&[], |status| &status.joined_users),
         })
     }
 
@@ -99,7 +105,22 @@ impl<'a> Team<'a> {
     /// Whether the User with this name and these Groups is among its members or owners.
     pub fn has_member(self, user: &str, groups: &[String]) -> bool {
         let mut lists = self.spec.members.iter().chain(&self.spec.owners);
-        lists.any(|list| list.users.iter().any(|it| it == user) || list.groups.iter().any(|it| groups.contains(it)))
+        lists.any(|list| has(list, user, groups)) || self.has_joined(user)
+    }
+
+    /// Whether the User with this name has accepted an invitation.
+    pub fn has_joined(self, user: &str) -> bool {
+        self.joined.iter().any(|it| it == user)
+    }
+
+    /// The names of the Users who have any role other than through a Group. One may come twice.
+    pub fn users(self) -> impl Iterator<Item = &'a String> {
+        lists(self.spec).flat_map(|(_, list)| &list.users).chain(self.joined)
+    }
+
+    /// The names of the Groups that have any role. One may come twice.
+    pub fn groups(self) -> impl Iterator<Item = &'a String> {
+        lists(self.spec).flat_map(|(_, list)| &list.groups)
     }
 
     /// Its entry of `sharedServices` for this Service.
@@ -111,7 +132,28 @@ impl<'a> Team<'a> {
     }
 }
 
-/// A team's lists of Users and Groups, each with the name of its field.
+/// Whether a list has the User with this name, or one of these Groups.
+pub fn has(list: &Members, user: &str, groups: &[String]) -> bool {
+    list.users.iter().any(|it| it == user) || list.groups.iter().any(|it| groups.contains(it))
+}
+
+/// The invitations of a Namespace, including those that have expired.
+pub fn invitations(namespace: &Object) -> &[Invitation] {
+    let Object::Namespace(resource) = namespace else { return &[] };
+    resource.status.as_ref().map_or(&[], |status| &status.invitations)
+}
+
+/// Whether an invitation can still be accepted.
+pub fn is_open(invitation: &Invitation, now_unix: i64) -> bool {
+    invitation.expires_at.is_some_and(|end| now_unix < end.seconds)
+}
+
+/// The name of the team's own Budget that has the amounts of its members.
+pub fn members_budget(team: &str) -> String {
+    format!("members.{team}")
+}
+
+/// A team's lists of Users and Groups, each with the name of its field. Those who have [joined](Team::joined) are in none.
 pub fn lists(spec: &spec::Team) -> impl Iterator<Item = (&'static str, &Members)> {
     let lists = [("owners", &spec.owners), ("viewers", &spec.viewers), ("members", &spec.members)];
     lists.into_iter().filter_map(|(field, list)| Some((field, list.as_ref()?)))

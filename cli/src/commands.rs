@@ -26,6 +26,7 @@ mod get;
 mod history;
 mod import;
 mod invite;
+mod join;
 mod lock;
 pub mod login;
 pub mod logout;
@@ -194,6 +195,10 @@ enum Command {
     Console,
     /// Print a link with which a person registers a passkey and logs in
     Invite(invite::Arguments),
+    /// Accept a team's invitation, after which the team pays for your calls there and sees them
+    Join(join::Join),
+    /// Leave a team that you have joined, or decline its invitation
+    Leave(join::Leave),
     /// Probe the KMS, the archive, identity providers, guards and MCP servers, or test one thing
     Check(check::Arguments),
     /// Log in to a cluster
@@ -423,6 +428,8 @@ async fn command(
         Command::Restore(arguments) => Box::pin(restore::run(cluster, arguments)).await?,
         Command::Login(of_login) => Box::pin(login::run(cluster, of_login, &arguments.given)).await?,
         Command::Invite(arguments) => Box::pin(invite::run(cluster, arguments)).await?,
+        Command::Join(arguments) => Box::pin(join::join(cluster, arguments)).await?,
+        Command::Leave(arguments) => Box::pin(join::leave(cluster, arguments)).await?,
         Command::Check(arguments) => Box::pin(check::run(cluster, arguments)).await?,
         Command::Whoami(arguments) => Box::pin(whoami::run(cluster, arguments)).await?,
         Command::Session(arguments) => Box::pin(session::run(cluster, &arguments.command)).await?,

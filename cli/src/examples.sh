@@ -77,7 +77,9 @@ octeliumctl set user lea group+=ops
 octeliumctl set group ops --description Operations
 octeliumctl set exception ann --budget developers --amount 800 --until never
 octeliumctl set team payments --budget 800/month upstream+=api.stripe.com
+octeliumctl set team payments --owners-manage-members --per-member 50/month
 octeliumctl set member lea --team payments --role viewer
+octeliumctl set member ann --team payments --amount 100
 octeliumctl set identityprovider google --client-id 5678 --secret-file token.txt
 octeliumctl set policy no-deletes deny+='ctx.request.http.method == "PATCH"'
 octeliumctl set namespace staging --description 'Before production'
@@ -209,6 +211,9 @@ octeliumctl describe approval "$ID"
 octeliumctl approve "$ID" --yes
 octeliumctl reject "$ID" --reason 'The order was refunded already'
 octeliumctl delete marks --task triage
+octeliumctl get invitations
+octeliumctl join research --yes
+octeliumctl leave research
 octeliumctl auth device register
 octeliumctl auth create authenticator --type totp
 octeliumctl auth get authenticators

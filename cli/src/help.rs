@@ -24,6 +24,7 @@ Manifests:
 People and access:
   run                       Run an agent as a task, with narrower rights and its own budget
   invite, offboard          Let a person in, or clean up after one
+  join, leave               Accept a team's invitation, or leave a team
   approve, reject           Decide a request that waits
   lock, unlock, revoke      Suspend or end access
   why, auth                 Explain a decision, or ask who may do what

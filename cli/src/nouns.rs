@@ -12,6 +12,10 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["team", "teams"], "`get teams` lists teams, and `set team NAME` changes one; their kind is Namespace"),
     (&["member", "members"], "`get members` lists the people in a Group or team, and `create member` adds some"),
     (
+        &["invitation", "invitations"],
+        "`create member ADDRESS --team NAME` invites to a team, `get invitations` lists yours, and `join NAME` accepts one; `invite` is for a passkey",
+    ),
+    (
         &["exception", "exceptions"],
         "an exception is part of a Budget: `get budget NAME` lists them, and `create exception` gives or replaces one",
     ),

@@ -5,10 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use octelium_api::{
-    Kind, Object, name,
-    team::{self, Team},
-};
+use octelium_api::{Kind, Object, name, team::Team};
 use octelium_consensus::{Change, State};
 use octelium_policy::{Origin, Policy};
 
@@ -149,9 +146,9 @@ pub(super) fn add_changed(states: [&State; 2], versions: [Option<&Object>; 2], a
             Object::Policy(_) => all.extend([named, Dependency::ANY_POLICY]),
             Object::Namespace(_) => {
                 all.push(named);
-                for (_, list) in Team::of(object).into_iter().flat_map(|team| team::lists(team.spec)) {
-                    all.extend(list.groups.iter().map(|group| Dependency::named(Kind::Group, group)));
-                    all.extend(list.users.iter().map(|user| Dependency::named(Kind::User, user)));
+                if let Some(team) = Team::of(object) {
+                    all.extend(team.groups().map(|group| Dependency::named(Kind::Group, group)));
+                    all.extend(team.users().map(|user| Dependency::named(Kind::User, user)));
                 }
             }
             Object::IdentityProvider(_) => all.push(Dependency::EVERYTHING),

@@ -69,6 +69,8 @@ impl Confinement {
             ledger_uid: &self.ledger_uid,
             is_locked: self.is_locked,
             spec: &self.spec,
+            // What a team may do doesn't depend on who is in it.
+            joined: &[],
         }
     }
 
@@ -200,9 +202,7 @@ impl Check<'_> {
             let is_of_exchange = reference.path.ends_with(".userToken.exchange.identityProvider");
             if reference.path.ends_with(".approval.group") {
                 // Or a team could put its requests before anybody.
-                if !octelium_api::team::lists(self.team.spec)
-                    .any(|(_, members)| members.groups.contains(&reference.name))
-                {
+                if !self.team.groups().any(|group| *group == reference.name) {
                     self.not_permitted(&reference.path, &format!("to ask the Group `{}`", reference.name), "viewers");
                 }
             } else if !is_lent && !is_of_controller && !is_of_exchange && reference.kind != Kind::Namespace {

@@ -286,6 +286,111 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
+        /// Invites people to a team, and removes its members. It is decided as a change of `spec.team.members`, which the team's owners may make
+        /// here if it has `ownersManageMembers`. The answer doesn't tell whether anybody has an invited address.
+        pub fn change_team_members(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ChangeTeamMembersRequest,
+            >,
+        ) -> ResponseFuture<
+            '_,
+            crate::pb::octelium::control::v1::ChangeTeamMembersResponse,
+        > {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::ChangeTeamMembersRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::ChangeTeamMembersResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/ChangeTeamMembers",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// The caller's teams and invitations. Like the next two, it needs a person's own log-in and no rule, but a rule can deny it.
+        pub fn list_own_teams(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListOwnTeamsRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::ListOwnTeamsResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::ListOwnTeamsRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::ListOwnTeamsResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/ListOwnTeams",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// Accepts an invitation to a team.
+        pub fn join_team(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::JoinTeamRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::JoinTeamResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::JoinTeamRequest,
+                >,
+            ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::JoinTeamResponse> {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/JoinTeam",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// Leaves a team that the caller has joined, or declines its invitation.
+        pub fn leave_team(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::LeaveTeamRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::LeaveTeamResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::LeaveTeamRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::LeaveTeamResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/LeaveTeam",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
         /// What a User has, and the tokens that it has made for others. It has only what the caller could read with other methods.
         pub fn get_offboarding(
             &mut self,

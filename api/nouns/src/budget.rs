@@ -1,6 +1,7 @@
 //! A Budget, by itself and as a field of a key or a team.
 
 mod exception;
+pub mod members;
 
 use octelium_api::{Kind, amount};
 use serde_json::{Value, json};
@@ -32,9 +33,11 @@ const TOTAL: Field = limit(
 )
 .at("spec.total");
 
+const PER_USER: Field = limit("per-user", "For each User", "What each User may spend").at("spec.perUser");
+
 const LIMITS: [Field; 3] = [
     TOTAL,
-    limit("per-user", "For each User", "What each User may spend").at("spec.perUser"),
+    PER_USER,
     limit("per-end-user", "For each end user", "What each end user of an application may spend")
         .at("spec.perEndUser")
         .rare(),

@@ -35,7 +35,10 @@ use octelium_api::{Kind, Object, core, manifest, team::Team};
 use serde_json::Value;
 
 pub use self::{
-    budget::{BUDGET, ExceptionChange, Exceptions, WARN_AT},
+    budget::{
+        BUDGET, ExceptionChange, Exceptions, WARN_AT,
+        members::{amount_per_member, set_amount_per_member},
+    },
     credential::CREDENTIAL,
     draft::{Context, Draft},
     egress::preset_of,

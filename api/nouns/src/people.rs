@@ -17,8 +17,11 @@ pub static GROUP: Noun = Noun::new("group", "Group", Kind::Group, &[&[POLICIES, 
 pub static NAMESPACE: Noun =
     Noun::new("namespace", "Namespace", Kind::Namespace, &[&defaults::FIELDS, &defaults::HEADERS, &[DESCRIPTION]]);
 /// A Namespace whose owners manage its resources.
-pub static TEAM: Noun =
-    Noun { start: start_team, needs: budget::needs, ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM]) };
+pub static TEAM: Noun = Noun {
+    start: start_team,
+    needs: budget::members::needs,
+    ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM])
+};
 
 const OF_USER: [Field; 5] = [
     Field::new("type", "Type", "TYPE", "`human` for a person, or `workload` for a program. Default: `human`")
@@ -33,7 +36,7 @@ const OF_USER: [Field; 5] = [
     DESCRIPTION,
 ];
 
-const OF_TEAM: [Field; 12] = [
+const OF_TEAM: [Field; 14] = [
     users("owner", "Owners", "Users who manage the team's resources, by name or address").at("spec.team.owners.users"),
     groups("owner-group", "Groups of owners", "Groups whose members are owners").at("spec.team.owners.groups").rare(),
     users("member", "Members", "Users who may call the shared Services at the team's expense")
@@ -65,6 +68,12 @@ const OF_TEAM: [Field; 12] = [
     )
     .at("spec.team.upstreams")
     .list(),
+    Field::flag(
+        "owners-manage-members",
+        "Owners manage members",
+        "Let its owners invite the cluster's people as members, and remove members",
+    )
+    .at("spec.team.ownersManageMembers"),
     Field::flag("allow-people", "Invitations", "Let its owners invite people").at("spec.team.allowPeople"),
     Field::flag(
         "allow-anonymous",
@@ -74,6 +83,7 @@ const OF_TEAM: [Field; 12] = [
     .at("spec.team.allowAnonymous")
     .rare(),
     budget::OWN,
+    budget::members::PER_MEMBER,
     DESCRIPTION,
 ];
 

@@ -240,6 +240,11 @@ impl<'l> Request<'l> {
         match self.noun.filter(|_| !self.edits.is_empty() || !self.uploads.is_empty()) {
             Some(noun) => {
                 attempt.outcome = Box::pin(self.with_fields(cluster, noun, &changed)).await?;
+                // Owners may write their members' Budget, but not a Namespace that Kubernetes owns, even as it is.
+                let is_only_amount = self.paths.is_empty() && self.edits.iter().all(|it| it.field.name == "per-member");
+                if *noun == TEAM && is_only_amount && attempt.outcome.writes.len() > 1 {
+                    attempt.outcome.writes.remove(0);
+                }
                 attempt.changes = fields::changes(&attempt.outcome);
                 let objects = attempt.outcome.writes.iter().filter_map(|it| it.wanted.as_ref().or(it.stored.as_ref()));
                 attempt.targets = objects.map(Target::from).collect();

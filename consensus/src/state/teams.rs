@@ -1,13 +1,16 @@
 //! Looks up teams and their resources, at a cost that doesn't grow with other teams.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use octelium_api::{
     Kind, Object,
     team::{self, Team},
 };
 
-use super::{State, Stored, Term};
+use super::{Row, State, Stored, Term};
 
 impl State {
     /// The team of the Namespace with this name, if it has one.
@@ -31,6 +34,13 @@ impl State {
         let teams = terms.flat_map(|term| self.teams_with(term)).filter(|team| team.has_member(user, groups));
         let names: BTreeSet<_> = teams.map(|team| team.name).collect();
         names.into_iter().filter_map(|name| self.by_name(Kind::Namespace, name)).collect()
+    }
+
+    /// All Users with a role in a team, and perhaps more, each once and in the order of creation.
+    pub fn possible_team_members(&self, team: Team<'_>) -> Vec<Row> {
+        let named = team.users().filter_map(|name| self.row_by_name(Kind::User, name));
+        let of_groups = self.possible_members(&Vec::from_iter(team.groups().map(String::as_str)));
+        BTreeMap::from_iter(named.chain(of_groups).map(|row| (row.order(), row))).into_values().collect()
     }
 
     /// The resources of a kind in a Namespace, in the order of their creation.

@@ -44,6 +44,8 @@ pub enum Term<'a> {
     TeamGroup(&'a str),
     /// A User among them.
     TeamUser(&'a str),
+    /// The address of one of its invitations.
+    TeamInvitation(&'a str),
     /// One of its `kubernetesNamespaces`.
     TeamKubernetes(&'a str),
     /// The team that a Budget of the cluster is for, or whose User or key it is for.
@@ -125,6 +127,7 @@ impl Term<'_> {
             Self::Namespace(name) => format!("namespace {name}"),
             Self::TeamGroup(name) => format!("team-group {name}"),
             Self::TeamUser(name) => format!("team-user {name}"),
+            Self::TeamInvitation(address) => format!("team-invitation {address}"),
             Self::TeamKubernetes(name) => format!("team-kubernetes {name}"),
             Self::BudgetFor(name) => format!("budget-for {name}"),
             Self::RouteOwner(kind, object) => format!("route-owner {kind} {object}"),
@@ -236,10 +239,9 @@ pub fn of(object: &Object) -> Vec<String> {
         terms.extend(team::limited_by(object).map(Term::BudgetFor));
     }
     if let Some(team) = Team::of(object) {
-        for (_, members) in team::lists(team.spec) {
-            terms.extend(members.groups.iter().map(|name| Term::TeamGroup(name)));
-            terms.extend(members.users.iter().map(|name| Term::TeamUser(name)));
-        }
+        terms.extend(team.groups().map(|name| Term::TeamGroup(name)));
+        terms.extend(team.users().map(|name| Term::TeamUser(name)));
+        terms.extend(team::invitations(object).iter().map(|invitation| Term::TeamInvitation(&invitation.email)));
         terms.extend(team.spec.kubernetes_namespaces.iter().map(|name| Term::TeamKubernetes(name)));
         terms.extend(team.spec.shared_services.iter().map(|share| Term::Names(Kind::Service, &share.name)));
     }

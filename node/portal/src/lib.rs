@@ -137,6 +137,8 @@ async fn route(visit: &mut Visit) -> Outcome {
         POST "/approvals/ID" => "approval" approvals::decide,
         GET "/tasks" => "portal" pages::tasks::show,
         POST "/tasks" => "portal" pages::tasks::act,
+        GET "/teams" => "portal" pages::teams::show,
+        POST "/teams" => "portal" pages::teams::answer,
         GET "/calls" => "portal" calls::show,
         GET "/usage" => "portal" usage::show,
         GET "/keys" => "portal" keys::list,

@@ -29,6 +29,10 @@ pub struct Frame {
     pub has_approvals: bool,
     pub has_console: bool,
     pub has_playground: bool,
+    /// Whether the person has a team to join or to leave.
+    pub has_teams: bool,
+    /// The first team that waits for the person's answer.
+    pub inviting_team: Option<String>,
 }
 
 impl Frame {
@@ -49,6 +53,8 @@ impl Frame {
             has_approvals: false,
             has_console: false,
             has_playground: false,
+            has_teams: false,
+            inviting_team: None,
         }
     }
 
@@ -66,8 +72,11 @@ impl Frame {
         let has_any = || visit.browser.session.as_ref().is_some_and(|session| !visit.logins.keys(session).is_empty());
         let has_connections = tab == "/connections"
             || visit.browser.session.as_ref().is_some_and(|session| !visit.logins.connections(session).is_empty());
+        let own = visit.browser.session.as_ref().and_then(|it| visit.logins.own_teams(it).ok()).unwrap_or_default();
         Self {
             tab,
+            has_teams: tab == "/teams" || !own.offers.is_empty() || own.teams.iter().any(|team| team.is_joined),
+            inviting_team: own.offers.first().map(|offer| offer.team.clone()),
             has_connections,
             has_approvals: tab == "/approvals"
                 || visit.browser.session.as_ref().is_some_and(|session| visit.logins.has_approvals(session)),
@@ -91,6 +100,7 @@ impl Frame {
             ("/playground", "Playground"),
             ("/approvals", "Approvals"),
             ("/tasks", "Tasks"),
+            ("/teams", "Teams"),
             ("/sessions", "Sessions"),
             ("/authenticators", "Security"),
             ("/keys", "Keys"),
@@ -100,6 +110,7 @@ impl Frame {
         ];
         all.into_iter()
             .filter(|(path, _)| self.has_playground || *path != "/playground")
+            .filter(|(path, _)| self.has_teams || *path != "/teams")
             .filter(|(path, _)| self.has_approvals || *path != "/approvals")
             .filter(|(path, _)| {
                 (self.has_keys || *path != "/keys") && (self.has_connections || *path != "/connections")

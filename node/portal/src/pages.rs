@@ -18,5 +18,6 @@ mod paging;
 pub mod playground;
 pub mod service;
 pub mod tasks;
+pub mod teams;
 mod terms;
 pub mod usage;

@@ -219,7 +219,9 @@ mod teams {
     mod apis;
     mod command_line;
     mod confinement;
+    mod invitations;
     mod isolation;
+    mod members;
     mod money;
     mod rights;
     mod rules;

@@ -1,4 +1,8 @@
-//! `create`, `set` and `delete member`. A Group's members name it in their `spec.groups`; a team lists its own.
+//! `create`, `set` and `delete member`. A Group's members name it in their `spec.groups`; a team lists its own, and its
+//! owners [invite](delegated) more.
+
+mod amount;
+mod delegated;
 
 use anyhow::{Context, bail};
 use clap::{ArgGroup, ValueEnum};
@@ -16,6 +20,7 @@ use super::{
 use crate::{
     UsageError,
     commands::{apply::DryRun, get::members},
+    exit::{self, Exit},
     lockout::{self, Forced},
     names,
     session::Cluster,
@@ -83,12 +88,28 @@ impl Edit {
 
 /// The members to add.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Someone whom you add to a Group stays in it, whatever an identity provider or SCIM says.")]
+#[command(
+    after_help = "A team's owners invite people by their email addresses, if the team has --owners-manage-members. \
+                        Someone whom you add to a Group stays in it, whatever an identity provider or SCIM says."
+)]
 pub struct Arguments {
     #[command(flatten)]
     members: Members,
+    /// Invite these addresses to the team, as its owners do, instead of adding their Users
+    #[arg(long, conflicts_with_all = ["group", "role"])]
+    invite: bool,
     #[command(flatten)]
     dry_run: DryRun,
+}
+
+/// The members to change.
+#[derive(Debug, clap::Args)]
+pub struct SetArguments {
+    #[command(flatten)]
+    added: Arguments,
+    /// What they may spend of the team's money in each period, in place of its --per-member, or `usual`. Their roles stay
+    #[arg(long, conflicts_with_all = ["group", "role", "invite"])]
+    amount: Option<String>,
 }
 
 /// The members to remove.
@@ -112,13 +133,25 @@ pub(crate) async fn create(cluster: &mut Cluster, arguments: &Arguments) -> anyh
 ///
 /// # Errors
 /// As [`create`].
-pub(crate) async fn set(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    add(cluster, arguments, Edit::Set).await
+pub(crate) async fn set(cluster: &mut Cluster, SetArguments { added, amount }: &SetArguments) -> anyhow::Result<()> {
+    match added.members.team.as_ref().zip(amount.as_ref()) {
+        Some((team, amount)) => {
+            Box::pin(amount::set(cluster, team, &added.members.users, amount, &added.dry_run)).await
+        }
+        None => add(cluster, added, Edit::Set).await,
+    }
 }
 
 async fn add(cluster: &mut Cluster, arguments: &Arguments, edit: Edit) -> anyhow::Result<()> {
-    let Arguments { members, dry_run } = arguments;
-    let (given, place) = (members.names(cluster).await?, members.place());
+    let Arguments { members, invite, dry_run } = arguments;
+    if let Some(team) = &members.team
+        && (*invite || Box::pin(delegated::is_only_way(cluster, team)).await)
+    {
+        members.require_plain("create")?;
+        return Box::pin(delegated::invite(cluster, team, &members.users, dry_run)).await;
+    }
+
+    let (given, place) = (members.names(cluster, &members.users).await?, members.place());
     if let Some(group) = &members.group {
         names::find(cluster, Kind::Group, group).await?;
     }
@@ -127,7 +160,13 @@ async fn add(cluster: &mut Cluster, arguments: &Arguments, edit: Edit) -> anyhow
         let (kind, name) = kind_and_name(name);
         names::find(cluster, kind, name).await?;
     }
-    let added = members.write(cluster, &given, edit, dry_run).await?;
+    let mut added = members.write(cluster, &given, edit, dry_run).await?;
+    if let Some(team) = &members.team
+        && edit == Edit::Set
+        && members.role.is_some_and(|role| role != Role::Member)
+    {
+        added.extend(Box::pin(delegated::remove_joined(cluster, team, &given, dry_run)).await?);
+    }
     let sentence = |name: &String| match added.contains(name) {
         true if edit == Edit::Set => format!("{name} is now in {place}"),
         true => format!("{name} added to {place}"),
@@ -142,12 +181,34 @@ async fn add(cluster: &mut Cluster, arguments: &Arguments, edit: Edit) -> anyhow
 /// If one wasn't a member, or stays one in another way.
 pub(crate) async fn delete(cluster: &mut Cluster, arguments: &DeleteArguments) -> anyhow::Result<()> {
     let DeleteArguments { members, deletion } = arguments;
-    let (given, place) = (members.names(cluster).await?, members.place());
+    let mut typed = members.users.clone();
+    // Those who have joined or are invited are plain members.
+    let invited_to = members.team.as_ref().filter(|_| members.role.is_none_or(|role| role == Role::Member));
+    if let Some(team) = &members.team
+        && Box::pin(delegated::is_only_way(cluster, team)).await
+    {
+        members.require_plain("delete")?;
+        return Box::pin(delegated::remove(cluster, team, typed, deletion)).await;
+    }
+    if let Some(team) = invited_to {
+        deletion.unless_missing(Box::pin(delegated::withdraw(cluster, team, &mut typed, deletion)).await)?;
+        if typed.is_empty() {
+            return Ok(());
+        }
+    }
+
+    let given = members.names(cluster, &typed).await?;
+    let place = members.place();
     let (team, group) = (members.team.as_deref().unwrap_or_default(), members.group.as_deref().unwrap_or_default());
     // Afterwards, callers who have removed themselves could no longer ask.
     let Some(before) = deletion.unless_missing(members::list(cluster, team, group).await)? else { return Ok(()) };
     let team_groups = members.team_groups(cluster, &given).await?;
-    let removed = members.write(cluster, &given, Edit::Remove, &deletion.dry_run).await?;
+    let mut removed = match invited_to {
+        Some(team) => Box::pin(delegated::remove_joined(cluster, team, &given, &deletion.dry_run)).await?,
+        None => Vec::new(),
+    };
+    removed.extend(members.write(cluster, &given, Edit::Remove, &deletion.dry_run).await?);
+    let removed: Vec<_> = given.iter().filter(|name| removed.contains(name)).cloned().collect();
     change::say(&deletion.dry_run, &Vec::from_iter(removed.iter().map(|name| format!("{name} removed from {place}"))))?;
 
     let other_way = |Membership { user, groups, is_from_provider, .. }: &Membership| {
@@ -184,11 +245,27 @@ impl Members {
         }
     }
 
-    async fn names(&self, cluster: &mut Cluster) -> anyhow::Result<Vec<String>> {
+    /// Refuses what only an administrator can do: other roles, and whole Groups.
+    fn require_plain(&self, verb: &str) -> Result<(), exit::Error> {
+        let role = self.role.filter(|role| *role != Role::Member).map(|role| format!(" --role {}", role.word()));
+        let who = match self.users.iter().any(|name| name.starts_with(GROUP_PREFIX)) {
+            true => "group/NAME",
+            false if role.is_some() => "USER",
+            false => return Ok(()),
+        };
+        let text = format!(
+            "only an administrator changes a team's owners, viewers and Groups; ask one to run `octeliumctl {verb} member {who} --team {}{}`",
+            self.team.as_deref().unwrap_or_default(),
+            role.unwrap_or_default()
+        );
+        Err(exit::Error::new(Exit::Denied, text))
+    }
+
+    async fn names(&self, cluster: &mut Cluster, typed: &[String]) -> anyhow::Result<Vec<String>> {
         if self.group.is_some() && self.users.iter().any(|name| name.starts_with(GROUP_PREFIX)) {
             return Err(UsageError("a Group can be in a team, but not in another Group".into()).into());
         }
-        flags::user_names(cluster, &self.users).await
+        flags::user_names(cluster, typed).await
     }
 
     /// The Groups that will still give the role once these members are removed from the team.

@@ -1,8 +1,11 @@
 //! `get members`: the people of a team or a Group, including those from identity providers.
 
+use std::time::SystemTime;
+
 use octelium_api::{
     Kind,
-    control::{ListTeamMembersRequest, Membership},
+    control::{ListTeamMembersRequest, ListTeamMembersResponse, Membership},
+    core::namespace::status::Invitation,
     manifest,
 };
 use serde_json::{Value, json};
@@ -12,6 +15,7 @@ use crate::{
     exit::{self, Exit},
     listing::{Listing, Row, Verb, View},
     session::Cluster,
+    time,
 };
 
 const TEAM_COLUMNS: [&str; 4] = ["Name", "Roles", "Through Groups", "State"];
@@ -39,30 +43,45 @@ pub struct Arguments {
 /// # Errors
 /// If the server refuses.
 pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
-    let (kind, all) = match (&arguments.name, &arguments.team, &arguments.group) {
-        (None, None, Some(group)) => (Kind::Group, list(cluster, "", group).await?),
-        (None, Some(team), None) => (Kind::Namespace, list(cluster, team, "").await?),
-        (Some(name), None, None) => match list(cluster, name, "").await {
+    let (kind, found) = match (&arguments.name, &arguments.team, &arguments.group) {
+        (None, None, Some(group)) => (Kind::Group, read(cluster, "", group).await?),
+        (None, Some(team), None) => (Kind::Namespace, read(cluster, team, "").await?),
+        (Some(name), None, None) => match read(cluster, name, "").await {
             Err(error) if exit::of(&error) == Exit::NotFound => {
-                (Kind::Group, list(cluster, "", name).await.map_err(|_| error)?)
+                (Kind::Group, read(cluster, "", name).await.map_err(|_| error)?)
             }
             members => (Kind::Namespace, members?),
         },
         _ => return Err(UsageError("name one team or Group, with --team or --group".into()).into()),
     };
-    let document = json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
+    let ListTeamMembersResponse { members: all, invitations, .. } = found;
+    let mut document = json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
+    if !invitations.is_empty() {
+        document["invitations"] = invitations.iter().map(manifest::message_to_json).collect();
+    }
+
     let rows = |cells: fn(&Membership) -> Vec<String>| all.iter().map(|one| Row::new(&one.user, cells(one))).collect();
-    let listing = match kind {
+    let mut listing = match kind {
         Kind::Group => {
             Listing { columns: &GROUP_COLUMNS, rows: rows(in_group), document, empty: "The Group has no members\n" }
         }
         _ => Listing { columns: &TEAM_COLUMNS, rows: rows(in_team), document, empty: "The team has no members\n" },
     };
+    // A script that reads the names must get only members.
+    if arguments.view.is_for_person() {
+        listing.rows.extend(invitations.iter().map(invited));
+    }
     arguments.view.print(verb, listing)
 }
 
+fn invited(Invitation { email, expires_at, .. }: &Invitation) -> Row {
+    let state = format!("invited, {} left", time::remaining(expires_at.as_ref(), SystemTime::now()));
+    Row::new(email, vec![email.clone(), String::new(), String::new(), state])
+}
+
 fn in_team(member: &Membership) -> Vec<String> {
-    vec![member.user.clone(), member.roles.join(","), member.groups.join(","), member.standing.clone()]
+    let state = if member.is_joined { format!("{}, joined", member.standing) } else { member.standing.clone() };
+    vec![member.user.clone(), member.roles.join(","), member.groups.join(","), state]
 }
 
 fn in_group(member: &Membership) -> Vec<String> {
@@ -92,14 +111,20 @@ pub(crate) async fn summary(cluster: &mut Cluster, group: &str) -> String {
 /// # Errors
 /// If the server refuses.
 pub(crate) async fn list(cluster: &mut Cluster, team: &str, group: &str) -> anyhow::Result<Vec<Membership>> {
-    let mut all: Vec<Membership> = Vec::new();
+    Ok(read(cluster, team, group).await?.members)
+}
+
+/// The same, with a team's invitations.
+async fn read(cluster: &mut Cluster, team: &str, group: &str) -> anyhow::Result<ListTeamMembersResponse> {
+    let mut all = ListTeamMembersResponse::default();
     loop {
-        let after = all.last().map(|last| last.user.clone()).unwrap_or_default();
+        let after = all.members.last().map(|last| last.user.clone()).unwrap_or_default();
         let request = ListTeamMembersRequest { team: team.to_owned(), group: group.to_owned(), after, limit: 0 };
         let listed = cluster.control(async |control| control.list_team_members(request.clone()).await).await?;
+        all.invitations.extend(listed.invitations);
         if listed.members.is_empty() {
             return Ok(all);
         }
-        all.extend(listed.members);
+        all.members.extend(listed.members);
     }
 }

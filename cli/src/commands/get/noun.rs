@@ -5,7 +5,8 @@ use clap::{Arg, ArgAction};
 use super::{certificate, event, members, model, team};
 use crate::{
     commands::{
-        approval, batch, cache, cluster as nodes, connection, mcp::tools, price, rate_limit, task, upstream, usage,
+        approval, batch, cache, cluster as nodes, connection, join, mcp::tools, price, rate_limit, task, upstream,
+        usage,
     },
     listing::Verb,
     session::Cluster,
@@ -19,6 +20,9 @@ pub enum Noun {
     /// The people in a Group or team
     #[command(alias = "member", args = defaults())]
     Members(members::Arguments),
+    /// The teams that have invited you
+    #[command(alias = "invitation")]
+    Invitations(join::Get),
     /// The models that callers can ask for, and their targets
     #[command(alias = "model")]
     Models(model::Arguments),
@@ -85,6 +89,7 @@ impl Noun {
         match self {
             Self::Teams(arguments) => Box::pin(team::run(cluster, arguments, verb)).await,
             Self::Members(arguments) => Box::pin(members::run(cluster, arguments, verb)).await,
+            Self::Invitations(arguments) => Box::pin(join::get(cluster, arguments, verb)).await,
             Self::Models(arguments) => Box::pin(model::models(cluster, arguments, verb)).await,
             Self::Providers(arguments) => Box::pin(model::providers(cluster, arguments, verb)).await,
             Self::Usage(arguments) => Box::pin(usage::get(cluster, arguments, verb)).await,

@@ -40,9 +40,10 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb
     arguments.view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "no team found\n" })
 }
 
-fn row(Team { name, spec, is_locked, .. }: Team<'_>) -> anyhow::Result<Row> {
+fn row(Team { name, spec, is_locked, joined, .. }: Team<'_>) -> anyhow::Result<Row> {
     let [owners, members, viewers] =
         [&spec.owners, &spec.members, &spec.viewers].map(|role| role.as_ref().map(people).unwrap_or_default());
+    let members = Vec::from_iter([&members].into_iter().chain(joined).filter(|it| !it.is_empty()).cloned()).join(",");
     let shared: Vec<_> = spec.shared_services.iter().map(|service| service.name.as_str()).collect();
     let locked = if is_locked { "yes" } else { "" };
     let cells = vec![name.to_owned(), owners, members, viewers, shared.join(","), locked.to_owned()];

@@ -112,7 +112,7 @@ impl FromArgMatches for Line {
 #[derive(Debug)]
 pub enum Arguments {
     Fields(Box<Line>),
-    Member(member::Arguments),
+    Member(member::SetArguments),
     /// A person's own amount in a Budget.
     Exception(exception::Arguments),
 }
@@ -134,7 +134,7 @@ fn subcommand(noun: &Noun) -> Command {
 impl Args for Arguments {
     fn augment_args(command: Command) -> Command {
         let others = [
-            member::Arguments::augment_args(nouns::command("member"))
+            member::SetArguments::augment_args(nouns::command("member"))
                 .about("Give people one role in a team, in place of their others"),
             exception::Arguments::augment_args(nouns::command("exception"))
                 .about("Give one person another amount in a Budget, as `create exception` does"),
@@ -153,7 +153,7 @@ impl Args for Arguments {
 impl FromArgMatches for Arguments {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         Ok(match matches.subcommand() {
-            Some(("member", matches)) => Self::Member(member::Arguments::from_arg_matches(matches)?),
+            Some(("member", matches)) => Self::Member(member::SetArguments::from_arg_matches(matches)?),
             Some(("exception", matches)) => Self::Exception(exception::Arguments::from_arg_matches(matches)?),
             Some((name, matches)) => Self::Fields(Box::new(Line::of_subcommand(name, matches)?)),
             None => Self::Fields(Box::new(Line::from_arg_matches(matches)?)),

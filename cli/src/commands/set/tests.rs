@@ -73,7 +73,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "team",
         "",
         "owner=a owner-group=a member=a member-group=a viewer=a viewer-group=a share=ai upstream=a.test \
-      allow-people=true allow-anonymous=true budget=5/month",
+      allow-people=true allow-anonymous=true budget=5/month owners-manage-members=true per-member=1/month",
     ),
     (
         "identityprovider",

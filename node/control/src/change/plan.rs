@@ -29,6 +29,8 @@ mod key_team;
 mod key_users;
 pub mod locks;
 mod marks;
+mod member_amounts;
+mod members;
 mod model_names;
 mod namesakes;
 mod notifiers;
@@ -186,6 +188,8 @@ pub struct Plan {
     unguarded: Vec<Violation>,
     is_restore: bool,
     is_part: bool,
+    /// The team in whose history it is kept, if its resources don't tell.
+    team_of_history: Option<String>,
     /// Whether all nodes count spending by uid. An older one would give a new User a second allowance.
     pub has_ledger_uids: bool,
     /// What the history will say, apart from the changes of resources.
@@ -220,6 +224,7 @@ impl Plan {
             unguarded: Vec::new(),
             is_restore: false,
             is_part: false,
+            team_of_history: None,
             has_ledger_uids: false,
         }
     }
@@ -387,6 +392,7 @@ impl Plan {
         let present = self.state.by_name(draft.object.kind(), draft.object.name());
         let is_renewed = name::is_acme_secret(draft.object.kind(), draft.object.name());
         if present.is_some_and(|stored| is_renewed || kubernetes::owner(&stored.object).is_some()) {
+            self.restore_joined(whole);
             return None;
         }
         let is_gone = present.is_none();
@@ -412,6 +418,7 @@ impl Plan {
             self.state.get(id.0, whole.uid()).is_none() && !self.steps.contains_key(&(id.0, whole.uid().to_owned()));
         let Some(Step::Put(put)) = self.steps.get_mut(&id) else { return Some(id) };
         if put.before.is_some() {
+            self.restore_joined(whole);
             return Some(id);
         }
         put.object.set_status_of(whole);

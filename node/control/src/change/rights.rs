@@ -7,6 +7,7 @@ pub(crate) mod accidental;
 mod action;
 mod grantee;
 mod keys;
+mod members;
 mod methods;
 mod own;
 mod owners;
@@ -36,6 +37,7 @@ use tonic::Code;
 
 pub(super) use self::action::Api;
 pub use self::action::{Action, Verb};
+pub use self::members::Authority;
 pub use self::own::{NoOwnView, Own};
 pub use self::people::only_user;
 pub use self::scope::{Scope, Teams};

@@ -1,6 +1,9 @@
 //! `ListTeamMembers`: who is in a team or Group. It tells nothing of their other Groups or teams.
 
-use std::{collections::BTreeMap, sync::Arc};
+pub mod change;
+pub mod own;
+
+use std::sync::Arc;
 
 use octelium_actors::{
     login::{add_groups, with_groups},
@@ -12,7 +15,7 @@ use octelium_api::{
     login,
     team::{self, Team},
 };
-use octelium_consensus::{State, state::Row};
+use octelium_consensus::State;
 use tonic::Code;
 
 use crate::{
@@ -45,6 +48,7 @@ pub async fn list(
         let (state, name) = (store.state(), &name);
         let reads_all = rights.may_read(Kind::User) && rights.may_read(kind);
         let missing = |what: &str| Rejection::new(Code::NotFound, format!("there is no {what} `{name}`"));
+        let mut invitations = Vec::new();
         let mut members: Vec<_> = if kind == Kind::Group {
             if !reads_all {
                 return Err(Rejection::new(Code::PermissionDenied, "you need the right to list Users and Groups"));
@@ -61,28 +65,22 @@ pub async fn list(
                 return Err(Rejection::new(Code::PermissionDenied, message));
             }
             let team = state.team(name).ok_or_else(|| missing("team"))?;
-            let users = possible_members(&state, team).map(|row| with_groups(&state, &row.read()));
+            if let Some(namespace) = state.by_name(kind, name).filter(|_| request.after.is_empty()) {
+                let now_unix = store.now().unix();
+                let all = team::invitations(&namespace.object).iter();
+                invitations.extend(all.filter(|it| team::is_open(it, now_unix)).cloned());
+            }
+
+            let users = state.possible_team_members(team).into_iter().map(|row| with_groups(&state, &row.read()));
             users.filter_map(|user| membership(&state, team, &user.object)).collect()
         };
         let total = members.len() as u32;
         members.retain(|member| member.user > request.after);
         members.sort_unstable_by(|one, other| one.user.cmp(&other.user));
         members.truncate(limit);
-        Ok(ListTeamMembersResponse { members, total })
+        Ok(ListTeamMembersResponse { members, total, invitations })
     })
     .await
-}
-
-fn possible_members(state: &State, team: Team<'_>) -> impl Iterator<Item = Row> {
-    let mut groups = Vec::new();
-    let mut rows = Vec::new();
-    for (_, list) in team::lists(team.spec) {
-        groups.extend(list.groups.iter().map(String::as_str));
-        rows.extend(list.users.iter().filter_map(|name| state.row_by_name(Kind::User, name)));
-    }
-
-    rows.extend(state.possible_members(&groups));
-    BTreeMap::from_iter(rows.into_iter().map(|row| (row.order(), row))).into_values()
 }
 
 fn in_group(state: &State, group: &String, object: &Object) -> Option<Membership> {
@@ -104,7 +102,7 @@ fn in_group(state: &State, group: &String, object: &Object) -> Option<Membership
     })
 }
 
-/// `None` if none of the team's lists has the User, who must come [`with_groups`].
+/// `None` if the User has no role in the team. It must come [`with_groups`].
 pub(super) fn membership(state: &State, team: Team<'_>, user: &Object) -> Option<Membership> {
     let Object::User(resource) = user else { return None };
     let own = &resource.spec.as_ref()?.groups;
@@ -116,6 +114,10 @@ pub(super) fn membership(state: &State, team: Team<'_>, user: &Object) -> Option
             groups.extend(common);
         }
     }
+    let is_joined = team.has_joined(user.name());
+    if is_joined && !roles.iter().any(|role| role == "member") {
+        roles.push("member".to_owned());
+    }
     groups.sort_unstable();
     groups.dedup();
     (!roles.is_empty()).then(|| Membership {
@@ -123,6 +125,7 @@ pub(super) fn membership(state: &State, team: Team<'_>, user: &Object) -> Option
         user: user.name().to_owned(),
         roles,
         groups,
+        is_joined,
         standing: Standing::of_user(state, resource).word().to_owned(),
         ..Membership::default()
     })

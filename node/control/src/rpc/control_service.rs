@@ -168,6 +168,41 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(members::list(&self.0, &actor, request.into_inner()).await?))
     }
 
+    async fn change_team_members(
+        &self,
+        request: Request<api::ChangeTeamMembersRequest>,
+    ) -> Result<Response<api::ChangeTeamMembersResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ChangeTeamMembers")?;
+        Ok(Response::new(members::change::change(&self.0, &actor, request.into_inner()).await?))
+    }
+
+    async fn list_own_teams(
+        &self,
+        request: Request<api::ListOwnTeamsRequest>,
+    ) -> Result<Response<api::ListOwnTeamsResponse>, Status> {
+        let person = actor(&request, SERVICE, "ListOwnTeams")?.rights().require_person()?;
+        self.0.store.catch_up().await?;
+        Ok(Response::new(Logins(self.0.clone()).own_teams(&person)?))
+    }
+
+    async fn join_team(
+        &self,
+        request: Request<api::JoinTeamRequest>,
+    ) -> Result<Response<api::JoinTeamResponse>, Status> {
+        let person = actor(&request, SERVICE, "JoinTeam")?.rights().require_person()?;
+        Logins(self.0.clone()).join_team(&person, &request.get_ref().team).await?;
+        Ok(Response::new(api::JoinTeamResponse {}))
+    }
+
+    async fn leave_team(
+        &self,
+        request: Request<api::LeaveTeamRequest>,
+    ) -> Result<Response<api::LeaveTeamResponse>, Status> {
+        let person = actor(&request, SERVICE, "LeaveTeam")?.rights().require_person()?;
+        let message = Logins(self.0.clone()).leave_team(&person, &request.get_ref().team).await?;
+        Ok(Response::new(api::LeaveTeamResponse { message }))
+    }
+
     async fn get_offboarding(
         &self,
         request: Request<api::GetOffboardingRequest>,

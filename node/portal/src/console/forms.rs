@@ -21,6 +21,7 @@ mod host;
 pub mod invite;
 pub mod key;
 pub mod mcp;
+pub mod members;
 pub mod notifier;
 mod page;
 pub mod parts;

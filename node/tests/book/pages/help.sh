@@ -112,6 +112,11 @@ ID=$(first get approvals)
 expect "Rejected $ID"
 octeliumctl token --name triage >/dev/null
 
+# before: get invitations
+octeliumctl --homedir "$ROOT_HOME" create team research --owners-manage-members
+octeliumctl --homedir "$ROOT_HOME" set user ann --email ann@example.com
+octeliumctl --homedir "$ROOT_HOME" create member ann@example.com --team research --invite
+
 # before: auth create authenticator
 octeliumctl() { with_app "$@"; }
 

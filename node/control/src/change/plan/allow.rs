@@ -77,10 +77,8 @@ impl Plan {
     pub(super) fn shows_to_author(&self, service: &Object, named: &Object) -> bool {
         let name = named.name();
         let is_known_to = |team: Team<'_>| match named.kind() {
-            Kind::Group => team::lists(team.spec).flat_map(|(_, list)| &list.groups).any(|it| it == name),
-            Kind::User => {
-                team.owns(name) || team::lists(team.spec).flat_map(|(_, list)| &list.users).any(|it| it == name)
-            }
+            Kind::Group => team.groups().any(|it| it == name),
+            Kind::User => team.owns(name) || team.users().any(|it| it == name),
             _ => team.name == name,
         };
         if let Some(team) = self.team_in_kubernetes(service) {

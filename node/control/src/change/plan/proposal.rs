@@ -139,6 +139,7 @@ impl Plan {
         requires.extend(self.check_allows(&mut of_names));
         self.check_grants_of_keys(&mut of_names);
         self.check_rate_limits_of_keys();
+        self.check_member_amounts(&mut of_names);
         self.check_unguarded();
         self.check_prices(sealing);
         let of_documents = self.check_configs(sealing);
@@ -162,6 +163,8 @@ impl Plan {
         let ring = self.ring();
         self.end_grants(&mut of_names);
         self.renew_grants(&mut of_names);
+        self.end_memberships(&mut of_names);
+        self.follow_delegations(&mut of_names);
         self.warn_of_namesakes(&mut of_names);
         self.warn_of_unknown_operations(sealing, &mut of_names);
         self.warn_of_signing_secrets(sealing, &mut of_names);
@@ -239,6 +242,9 @@ impl Plan {
 
     /// See [`Proposal::ring`].
     fn ring(&self) -> Option<String> {
+        if self.team_of_history.is_some() {
+            return self.team_of_history.clone();
+        }
         self.limited_rights()?;
         let mut teams = self.changed_teams()?;
         // A reset of counters changes no resource. Its name begins with its Service.

@@ -61,6 +61,8 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
             Need::Report(Role::Owner)
         }
         (CONTROL, "CheckService") => Need::Report(Role::Owner),
+        (CONTROL, "ChangeTeamMembers") => Need::Resources(Role::Owner),
+        (CONTROL, "ListOwnTeams" | "JoinTeam" | "LeaveTeam") => Need::Person,
         (CONTROL, "ListTeamMembers" | "GetOffboarding") => Need::Report(Role::Viewer),
         (CONTROL, "ListPermissions" | "ListEvents" | "ClearMarks") => Need::Session,
         (CONTROL, "CreateTask" | "ListTasks" | "GetTask" | "EndTask") => Need::Session,

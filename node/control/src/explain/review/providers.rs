@@ -17,7 +17,7 @@ use octelium_api::{
         user,
     },
     meta::Metadata,
-    team::{self, Team},
+    team::Team,
 };
 use octelium_consensus::{State, Stored, state::Term};
 use octelium_policy::Policy;
@@ -92,7 +92,7 @@ fn representatives(compiled: &Compiled) -> impl Iterator<Item = Arc<UserEntry>> 
         move |term| state.rows_with_term(Kind::User, term).filter_map(move |row| person(row.read().object.name()));
 
     let teams = state.list(Kind::Namespace).filter_map(|stored| Team::of(&stored.object));
-    let named = teams.flat_map(|team| team::lists(team.spec)).flat_map(|(_, list)| &list.users);
+    let named = teams.flat_map(Team::users);
 
     // No index has the Groups that a directory gives.
     let directories = state.list(Kind::IdentityProvider).filter_map(|stored| match &stored.object {

@@ -11,7 +11,7 @@ use octelium_api::{
     control::ListAccessRequest,
     level::SYSTEM_USER,
     name::{self, API_SERVICE},
-    team::{self, Role, Team},
+    team::{Role, Team},
 };
 use octelium_consensus::{State, state::Term};
 use tonic::Code;
@@ -137,9 +137,9 @@ impl Selection {
         let mut groups = Vec::new();
         for name in self.teams.iter().flatten() {
             rows.extend(state.rows_with_term(Kind::User, Term::Namespace(name)));
-            for (_, list) in state.team(name).into_iter().flat_map(|team| team::lists(team.spec)) {
-                rows.extend(list.users.iter().filter_map(|user| state.row_by_name(Kind::User, user)));
-                groups.extend(list.groups.iter().map(String::as_str));
+            if let Some(team) = state.team(name) {
+                rows.extend(team.users().filter_map(|user| state.row_by_name(Kind::User, user)));
+                groups.extend(team.groups().map(String::as_str));
             }
         }
         rows.extend(state.possible_members(&groups));

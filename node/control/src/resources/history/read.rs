@@ -124,6 +124,8 @@ impl Selection {
         };
         match self.name.as_str() {
             "" => team::KINDS.iter().all(is_by_role).then(|| self.rights.teams().collect()),
+            // Who has joined or left a team is in its ring, under the name of its Namespace.
+            name if self.kinds == [Kind::Namespace.name()] => Some(vec![name]),
             name => Some(name::suffix(name).into_iter().collect()),
         }
     }

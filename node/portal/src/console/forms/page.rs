@@ -77,6 +77,8 @@ pub struct Form<'c> {
     pub removal: String,
     /// Whether it only confirms a removal.
     pub is_removal: bool,
+    /// Whether manifests can show what it does.
+    pub has_yaml: bool,
     /// The panels beside it.
     pub aside: Html,
 }
@@ -99,6 +101,7 @@ struct Page<'a> {
     editor: &'a str,
     removal: &'a str,
     is_removal: bool,
+    has_yaml: bool,
     aside: &'a Html,
     hidden: Html,
     lead: &'a Prose,
@@ -136,6 +139,7 @@ impl<'c> Form<'c> {
             editor: String::new(),
             removal: String::new(),
             is_removal: false,
+            has_yaml: true,
             aside: Html::default(),
         }
     }
@@ -494,6 +498,7 @@ impl<'c> Form<'c> {
             editor: &self.editor,
             removal: &self.removal,
             is_removal: self.is_removal,
+            has_yaml: self.has_yaml,
             aside: &self.aside,
             hidden: console.hidden_fields(),
             lead: &self.lead,

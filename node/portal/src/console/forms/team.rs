@@ -41,6 +41,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     }
     let field = access::groups_field("Groups whose people are members");
     guided.set("member-group", "groups", form.add_choice(field, access::group_names(console).await, &[]));
+    add_delegation(&mut form, &mut guided, &Team::default());
     add_permissions(&mut form, &mut guided, &name, &Team::default()).await;
 
     if console.may_write("create", Kind::Budget, "").await {
@@ -59,6 +60,7 @@ pub(crate) async fn settings(console: &Console) -> Outcome {
     let (mut form, version) = Form::editing(console, "What it may use", &lead, &stored);
     let mut guided = Guided::new(&TEAM);
     add_permissions(&mut form, &mut guided, stored.name(), &team).await;
+    add_delegation(&mut form, &mut guided, &team);
     guided.update(&mut form, Draft::open(&TEAM, &stored), &stored, &version, PATHS).await;
     finish(form, stored.name(), &format!("the permissions of `{}` are changed", stored.name())).await
 }
@@ -106,6 +108,14 @@ fn drop_empty_roles(team: &mut Team) {
     for role in [&mut team.owners, &mut team.members, &mut team.viewers] {
         role.take_if(|members| members.groups.is_empty() && members.users.is_empty());
     }
+}
+
+fn add_delegation(form: &mut Form<'_>, guided: &mut Guided, team: &Team) {
+    let field = Field::new(Control::Checkboxes, "delegated", "Delegation")
+        .choices([("yes", "Its owners manage its members")])
+        .hint("They invite the cluster's people, who must agree. Whoever joins gets all that you give to the team.");
+    let ticked = form.add_boxes(field.value(if team.owners_manage_members { "yes" } else { "" }));
+    guided.replace("owners-manage-members", "delegated", ticked.iter().map(|_| true));
 }
 
 async fn add_permissions(form: &mut Form<'_>, guided: &mut Guided, own: &str, team: &Team) {

@@ -13,7 +13,7 @@ use crate::{
     words,
 };
 
-pub(super) const LIST_TEAM_MEMBERS: Method<ListTeamMembersRequest, ListTeamMembersResponse> =
+pub const LIST_TEAM_MEMBERS: Method<ListTeamMembersRequest, ListTeamMembersResponse> =
     Method::new("/octelium.control.v1.ControlService/ListTeamMembers");
 
 pub(crate) async fn show(console: &Console) -> Outcome {
@@ -38,7 +38,13 @@ pub(super) async fn first(console: &Console, team: &str) -> Option<List> {
     let request = ListTeamMembersRequest { team: team.to_owned(), limit: ITEMS_MAX, ..Default::default() };
     let found = console.read(LIST_TEAM_MEMBERS, request).await?;
     let all = Link::new(&format!("All {}", words::number(found.total.into())), "/console/members", &[("name", team)]);
-    Some(list(&found.members, (found.total > ITEMS_MAX).then_some(all)))
+    let mut list = list(&found.members, (found.total > ITEMS_MAX).then_some(all));
+    for invitation in &found.invitations {
+        let end = words::when(invitation.expires_at.map(|end| end.seconds), console.now_unix());
+        let about = format!("by {}, expires {end}", invitation.invited_by);
+        list.items.push((Link::plain(&invitation.email), about, Some(state("", "Invited"))));
+    }
+    Some(list)
 }
 
 fn list(members: &[Membership], more: Option<Link>) -> List {
@@ -46,9 +52,10 @@ fn list(members: &[Membership], more: Option<Link>) -> List {
     List { title: "Members", more, items: items.collect() }
 }
 
-pub(super) fn describe(Membership { roles, groups, .. }: &Membership) -> String {
+pub(super) fn describe(Membership { roles, groups, is_joined, .. }: &Membership) -> String {
+    let joined = if *is_joined { ", by invitation" } else { "" };
     let through = if groups.is_empty() { String::new() } else { format!(", through {}", groups.join(", ")) };
-    cut(&format!("{}{through}", roles.join(" and ")), 160)
+    cut(&format!("{}{joined}{through}", roles.join(" and ")), 160)
 }
 
 pub(super) fn state_of(standing: &str) -> State {

@@ -34,6 +34,8 @@ use crate::{
 pub const LIST_NAMESPACE: Method<ListNamespaceOptions, NamespaceList> =
     Method::new("/octelium.api.main.core.v1.MainService/ListNamespace");
 const BUDGETS_MAX: u32 = 1000;
+/// The list of members has the others.
+const JOINED_SHOWN: usize = 100;
 const LOCKED: State = state("bad", "Locked");
 
 #[derive(Template)]
@@ -165,7 +167,8 @@ async fn page(console: &Console) -> Outcome {
         profile.fact("Description", [Link::plain(&cut(description, 2000))]);
         profile.fact("Owners", members(team.owners.as_ref()));
         profile.fact("Viewers", members(team.viewers.as_ref()));
-        profile.fact("Members", members(team.members.as_ref()));
+        let joined = namespace.status.iter().flat_map(|status| &status.joined_users).take(JOINED_SHOWN);
+        profile.fact("Members", members(team.members.as_ref()).chain(joined.map(|user| Link::plain(user))));
         profile.fact("May call", team.shared_services.iter().map(|service| Link::plain(&service.name)));
         profile.fact("May reach", team.upstreams.iter().map(|upstream| Link::plain(upstream)));
 
@@ -176,6 +179,13 @@ async fn page(console: &Console) -> Outcome {
             button(Kind::Budget, "Set a budget", "/console/budget"),
             button(Kind::Service, "Publish an API", "/console/publish"),
         ];
+        // Whoever may write the team's Budgets is one of its owners, or an administrator.
+        let for_owners =
+            |text, path| (("create", Kind::Budget, new.as_str()), Link::new(text, path, &[("name", &name)]));
+        if team.owners_manage_members {
+            buttons.insert(0, for_owners("Invite or remove members", "/console/team-members"));
+        }
+        buttons.push(for_owners("Members' amounts", "/console/member-amounts"));
         if team.allow_people {
             buttons.insert(0, button(Kind::User, "Invite a person", "/console/invite"));
         }

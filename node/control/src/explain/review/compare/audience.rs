@@ -26,7 +26,7 @@ use octelium_api::{
     grants::{self, Grantee},
     name::API_SERVICE,
     openapi,
-    team::{self, Team},
+    team::Team,
 };
 use octelium_consensus::{
     State,
@@ -228,10 +228,8 @@ impl Found<'_> {
     fn add_team(&mut self, team: Team<'_>) {
         let state = self.state;
         self.add_users(state.rows_with_term(Kind::User, Term::Namespace(team.name)));
-        for (_, list) in team::lists(team.spec) {
-            self.groups.extend(list.groups.iter().cloned());
-            self.add_users(list.users.iter().filter_map(|name| state.row_by_name(Kind::User, name)));
-        }
+        self.groups.extend(team.groups().cloned());
+        self.add_users(team.users().filter_map(|name| state.row_by_name(Kind::User, name)));
     }
 
     fn add_users(&mut self, users: impl IntoIterator<Item = Row>) {

@@ -16,7 +16,7 @@ use octelium_api::{
     Kind, Object,
     core::{ClusterConfig, Credential, cluster_config::spec::Authorization},
     name,
-    team::{self, Team},
+    team::Team,
 };
 use octelium_consensus::{
     Change, State,
@@ -123,10 +123,8 @@ impl Touched {
                 causes.namespaces.insert(object.name());
                 let Some(team) = Team::of(object) else { return };
                 self.has_teams = true;
-                for (_, list) in team::lists(team.spec) {
-                    causes.groups.extend(list.groups.iter().map(String::as_str));
-                    self.users.extend(list.users.iter().cloned());
-                }
+                causes.groups.extend(team.groups().map(String::as_str));
+                self.users.extend(team.users().cloned());
                 let own = states[1].rows_with_term(Kind::User, Term::Namespace(team.name));
                 own.for_each(|user| self.add_owner(&user.read().object));
             }

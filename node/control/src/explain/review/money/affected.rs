@@ -124,10 +124,8 @@ impl Affected {
         let mut groups = Vec::from_iter(self.groups.iter().map(String::as_str));
         for team in self.teams.iter().filter_map(|team| state.team(team)) {
             rows.extend(state.rows_with_term(Kind::User, Term::Namespace(team.name)));
-            for (_, list) in team::lists(team.spec) {
-                rows.extend(list.users.iter().filter_map(|user| state.row_by_name(Kind::User, user)));
-                groups.extend(list.groups.iter().map(String::as_str));
-            }
+            rows.extend(team.users().filter_map(|user| state.row_by_name(Kind::User, user)));
+            groups.extend(team.groups().map(String::as_str));
         }
         rows.extend(state.possible_members(&groups));
         rows
@@ -147,7 +145,7 @@ pub fn choices(object: &Object) -> Vec<&str> {
 
 fn members_and_shares(namespace: &Object) -> Vec<&str> {
     let Some(team) = Team::of(namespace) else { return Vec::new() };
-    let mut names = Vec::new();
+    let mut names = Vec::from_iter(team.joined.iter().map(String::as_str));
     for (field, list) in team::lists(team.spec) {
         names.push(field);
         names.extend(list.groups.iter().chain(&list.users).map(String::as_str));
