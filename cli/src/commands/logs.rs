@@ -37,7 +37,7 @@ const TAIL: usize = 10_000;
 pub(super) const PERIOD_TAIL: usize = 100_000;
 pub(super) const PAGE_RECORDS: usize = 1000;
 /// For a filter that an older node lacks.
-pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, key, model, task, date, content, --until, \
+pub const TOO_OLD: &str = "this node runs an older version, which can't select records by address, key, team, model, task, date, content, --until, \
                            --mine or --all: upgrade it, or ask another";
 
 /// Which records, and in which form.
@@ -88,6 +88,9 @@ pub struct Filter {
     /// Only requests from this User, by name or email address. The User may have been deleted
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
+    /// Only requests that were made for this team, such as the calls that it pays for, and those to its Services
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    team: Option<String>,
     /// Only requests with this key or other Credential, and those of its tasks. It may have been deleted
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
@@ -125,6 +128,7 @@ impl Filter {
             || self.all
             || self.mine
             || self.key.is_some()
+            || self.team.is_some()
             || self.model.is_some()
             || self.task.is_some()
             || self.user.as_ref().is_some_and(|user| user.contains('@'))
@@ -155,6 +159,7 @@ impl Filter {
             until_milliseconds,
             until,
             key: self.key.as_deref().unwrap_or_default().to_lowercase(),
+            team: self.team.as_deref().unwrap_or_default().to_lowercase(),
             model: self.model.clone().unwrap_or_default(),
             task: self.task.clone().unwrap_or_default(),
             whose: if self.mine { Whose::Own } else { Whose::Visible }.into(),

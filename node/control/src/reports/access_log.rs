@@ -59,6 +59,7 @@ use crate::{
     change::{
         plan::Actor,
         rejection::{Rejection, Violation},
+        rights::Own,
     },
     resources::user_names,
 };
@@ -111,6 +112,7 @@ pub(crate) fn answer(inner: &Inner, scope: &Scope, question: Question, body: &[u
     let scope = if only_own.is_some() { &nothing } else { scope };
     let applied = nodes::Applied {
         key: request.filter.as_ref().is_some_and(|filter| !filter.key.is_empty()),
+        team: request.filter.as_ref().is_some_and(|filter| !filter.team.is_empty()),
         own: own.is_some(),
     };
     let confirmed = |mut answer: Vec<u8>| {
@@ -184,6 +186,7 @@ pub(crate) async fn read(
     check_request(&request)?;
     let filter = request.filter.get_or_insert_default();
     filter.user = user_names::resolve(inner, actor, &filter.user, "filter.user").await?;
+    filter.team = team_uid(inner, coverage, &filter.team)?;
     let (filter, reader) = (filter.clone(), Reader::covering(actor, coverage));
     if request.limit > 0 {
         let is_first = request.cursor.is_empty();
@@ -227,6 +230,7 @@ pub(crate) async fn summarize(
         }
     }
     filter.user = user_names::resolve(inner, actor, &filter.user, "filter.user").await?;
+    filter.team = team_uid(inner, coverage, &filter.team)?;
     let reader = Reader::covering(actor, coverage);
     let sums = summary::of_all(inner, &reader, filter.clone()).await?;
     // Older clients choose no view, and expect no error.
@@ -234,6 +238,24 @@ pub(crate) async fn summarize(
         require_known(inner, actor, &reader, filter).await?;
     }
     Ok(sums)
+}
+
+/// Nodes select by the team's uid, since an earlier team may have had its name. The error doesn't tell whether another's team exists.
+fn team_uid(inner: &Inner, coverage: &Coverage, name: &str) -> Result<String, Rejection> {
+    if name.is_empty() {
+        return Ok(String::new());
+    }
+    let state = inner.store.state();
+    let is_member = |own: &Own| own.session.principal.teams().any(|team| team.name == name);
+    match state.team(name) {
+        Some(team) if coverage.scope.has_team(team.uid) || coverage.own.as_ref().is_some_and(is_member) => {
+            Ok(team.uid.to_owned())
+        }
+        _ => {
+            let message = format!("you can see no team `{}`", name.escape_default());
+            Err(Violation::coded(Code::NotFound, "filter.team", message).into())
+        }
+    }
 }
 
 /// Refuses a name that the reader can see neither in the state nor in any record: a typing error must not look like no activity.
@@ -312,7 +334,8 @@ fn check(filter: &AccessLogFilter) -> Result<(), Rejection> {
     if !filter.decision.is_empty() && !is_request_id(&filter.decision) {
         return Err(Rejection::at("filter.decision", ANY_ID));
     }
-    let texts = [&filter.service, &filter.user, &filter.model, &filter.content, &filter.task, &filter.key];
+    let texts =
+        [&filter.service, &filter.user, &filter.model, &filter.content, &filter.task, &filter.key, &filter.team];
     if texts.iter().any(|text| text.len() > NAME_BYTES_MAX) {
         return Err(Rejection::at("filter", format!("a name or text has at most {NAME_BYTES_MAX} bytes")));
     }

@@ -108,17 +108,29 @@ pub struct Applied {
     /// [`Start::own`](super::scan::Start::own), which 0.6.0 ignores.
     #[prost(bool, tag = "119")]
     pub own: bool,
+    /// The filter's team, which 0.6.0 ignores.
+    #[prost(bool, tag = "129")]
+    pub team: bool,
 }
 
 impl Answers {
-    /// Leaves out the nodes that have ignored the filter's key.
+    /// Leaves out the nodes that have ignored the filter's key or team.
     pub fn filtered_by(mut self, filter: &AccessLogFilter, reader: &Reader) -> Self {
-        let has_ignored = |answer: &[u8]| !filter.key.is_empty() && !Applied::decode(answer).is_ok_and(|it| it.key);
-        for (node, _) in self.by_node.extract_if(.., |(_, answer)| has_ignored(answer)) {
-            let name = reader.name_of(node);
-            self.warnings.push(format!("{name} runs an older version, which names no keys: its records are missing"));
+        let fault = |answer: &[u8]| {
+            let applied = Applied::decode(answer).unwrap_or_default();
+            match () {
+                () if !filter.key.is_empty() && !applied.key => Some("names no keys"),
+                () if !filter.team.is_empty() && !applied.team => Some("can't select by team"),
+                () => None,
+            }
+        };
+        self.by_node.retain(|(node, answer)| {
+            let Some(fault) = fault(answer) else { return true };
+            let name = reader.name_of(*node);
+            self.warnings.push(format!("{name} runs an older version, which {fault}: its records are missing"));
             self.has_missing_node = true;
-        }
+            false
+        });
         Self { warnings: distinct(self.warnings), ..self }
     }
 }
@@ -220,7 +232,7 @@ mod tests {
     #[test]
     fn a_node_that_ignores_the_key_is_left_out_with_a_warning() {
         let older = AccessLogPage { ring: 1, ..Default::default() }.encode_to_vec();
-        let newer = [older.clone(), Applied { key: true, own: false }.encode_to_vec()].concat();
+        let newer = [older.clone(), Applied { key: true, ..Applied::default() }.encode_to_vec()].concat();
         let answers = Answers { by_node: vec![(1, older.into()), (2, newer.into())], ..Answers::default() };
         let reader = Reader::of_caller(&Default::default(), None);
 

@@ -71,6 +71,7 @@ enum Sight {
 
 /// A filter, the scope of whoever asks, and the time at which it is applied.
 pub struct Selection {
+    /// Its `team` is a uid.
     pub filter: AccessLogFilter,
     scope: Scope,
     /// The records that are seen beside those in `scope`.
@@ -196,6 +197,7 @@ impl Selection {
         [&self.filter.decision, &self.filter.user, &self.filter.service, &self.filter.task, &self.filter.key]
             .into_iter()
             .all(|it| has(line, it))
+            && has(line, &self.filter.team)
             && (!self.filter.task_starts || has(line, "\"expiresAt\":"))
             && match &self.scope {
                 Scope::All => has_text(line, &self.text),
@@ -213,7 +215,7 @@ impl Selection {
 
     /// A filter looks only at what the reader is shown, or a match would tell the rest.
     pub fn matches(&self, record: &Record<'_>) -> bool {
-        let AccessLogFilter { service, user, denied, failed, shadow, model, key, .. } = &self.filter;
+        let AccessLogFilter { service, user, denied, failed, shadow, model, key, team, .. } = &self.filter;
         let Some(sight) = self.sight(record) else { return false };
         let is_whole = sight == Sight::Whole;
         let is_model = |name: &str| !name.is_empty() && catalog::matches(model, name);
@@ -221,6 +223,7 @@ impl Selection {
             && (service.is_empty() || record.service == service)
             && (user.is_empty() || record.user == user)
             && (key.is_empty() || record.key == key)
+            && (team.is_empty() || record.team == team || record.namespace == team)
             && (!denied || record.is_denied)
             && (!failed || record.has_failed || record.has_failed_attempt && is_whole)
             && (!shadow || record.has_shadow && is_whole)
@@ -285,6 +288,7 @@ impl Selection {
             (!content.is_empty()).then_some(Term::ModelPrefix("")),
             (!self.filter.task.is_empty()).then_some(Term::Task(&self.filter.task)),
             (!self.filter.key.is_empty()).then_some(Term::Key(&self.filter.key)),
+            (!self.filter.team.is_empty()).then_some(Term::Team(&self.filter.team)),
             self.filter.task_starts.then_some(Term::TaskStart),
             denied.then_some(Term::Denied),
             failed.then_some(Term::Failed),
