@@ -29,6 +29,7 @@ mod route;
 mod selector;
 mod server;
 mod service;
+mod shares;
 mod upstream_auth;
 
 use octelium_api::{Kind, Object, core, manifest, team::Team};

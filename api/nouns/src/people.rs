@@ -1,12 +1,12 @@
 //! Users, Groups, teams and Namespaces.
 
 use octelium_api::Kind;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
     Draft, Error, Field, Noun, Type, budget, defaults,
     field::{self, DESCRIPTION, POLICIES},
-    json,
+    shares,
 };
 
 /// A person or a program.
@@ -17,11 +17,8 @@ pub static GROUP: Noun = Noun::new("group", "Group", Kind::Group, &[&[POLICIES, 
 pub static NAMESPACE: Noun =
     Noun::new("namespace", "Namespace", Kind::Namespace, &[&defaults::FIELDS, &defaults::HEADERS, &[DESCRIPTION]]);
 /// A Namespace whose owners manage its resources.
-pub static TEAM: Noun = Noun {
-    start: start_team,
-    needs: budget::members::needs,
-    ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM])
-};
+pub static TEAM: Noun =
+    Noun { start: start_team, needs: shares::needs, ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM]) };
 
 const OF_USER: [Field; 5] = [
     Field::new("type", "Type", "TYPE", "`human` for a person, or `workload` for a program. Default: `human`")
@@ -36,7 +33,7 @@ const OF_USER: [Field; 5] = [
     DESCRIPTION,
 ];
 
-const OF_TEAM: [Field; 14] = [
+const OF_TEAM: [Field; 15] = [
     users("owner", "Owners", "Users who manage the team's resources, by name or address").at("spec.team.owners.users"),
     groups("owner-group", "Groups of owners", "Groups whose members are owners").at("spec.team.owners.groups").rare(),
     users("member", "Members", "Users who may call the shared Services at the team's expense")
@@ -49,17 +46,8 @@ const OF_TEAM: [Field; 14] = [
     groups("viewer-group", "Groups of viewers", "Groups whose members are viewers")
         .at("spec.team.viewers.groups")
         .rare(),
-    Field::new(
-        "share",
-        "Shared Services",
-        "SERVICE",
-        "Services outside the team that it may call, such as that of the models",
-    )
-    .of(Type::Name(Kind::Service))
-    .at("spec.team.sharedServices")
-    .list()
-    .reads(|draft, field| Some(draft.items(field.path).iter().filter_map(share_name).collect()))
-    .writes(write_shares),
+    shares::SERVICES,
+    shares::MODELS,
     Field::new(
         "upstream",
         "Permitted upstreams",
@@ -106,15 +94,5 @@ fn start_user(draft: &mut Draft) -> Result<(), Error> {
 
 fn start_team(draft: &mut Draft) -> Result<(), Error> {
     draft.put("spec.team", json!({}));
-    Ok(())
-}
-
-fn share_name(share: &Value) -> Option<String> {
-    share["name"].as_str().map(field::short_service)
-}
-
-fn write_shares(draft: &mut Draft, field: &Field, names: &[String]) -> Result<(), Error> {
-    let shares = json::with_names(draft.at(field.path), names, &share_name, &|name| json!({ "name": name }));
-    draft.put(field.path, shares);
     Ok(())
 }

@@ -312,7 +312,9 @@ impl<'l> Request<'l> {
         } else if *noun == TEAM && Noun::of(&object) != Some(noun) {
             return Err(UsageError(format!("the Namespace `{name}` is no team")).into());
         }
-        Box::pin(fields::prepare(cluster, &mut draft, &self.uploads)).await?;
+        // A team's models go to those of its Services that have models, also to one that these edits share.
+        let named = if *noun == TEAM { edit::named(&self.edits) } else { self.uploads.clone() };
+        Box::pin(fields::prepare(cluster, &mut draft, &named)).await?;
         edit::write(draft, &self.edits, self.uploads.clone())
     }
 }

@@ -94,7 +94,7 @@ async fn groups_teams_and_lists_decide_who_may_call_an_api() {
     // What the forms don't show stays.
     let shares = json!([{ "name": "ai", "models": ["small"] }]);
     teams.permit(json!({ "sharedServices": shares, "hostnames": ["pay.example.com"] })).await;
-    send(&root, "/team-settings?name=payments", &[("services", "ai"), ("people", "yes")]).await;
+    send(&root, "/team-settings?name=payments", &[("services", "ai"), ("models", "small"), ("people", "yes")]).await;
     send(&root, "/team-roles?name=payments", &[("viewers-group-payments", "none")]).await;
     let team = json!({ "owners": { "groups": ["payments-leads"] }, "sharedServices": shares, "hostnames": ["pay.example.com"], "allowPeople": true });
     assert_eq!(spec(api.core().get_namespace(by_name("payments")).await)["team"], team);

@@ -1,7 +1,13 @@
 //! `get teams`: the Namespaces that have a team.
 
 use clap_complete::ArgValueCompleter;
-use octelium_api::{Kind, Object, core::namespace::spec::team::Members, manifest, meta::CommonListOptions, team::Team};
+use octelium_api::{
+    Kind, Object,
+    core::namespace::spec::team::{Members, SharedService},
+    manifest,
+    meta::CommonListOptions,
+    team::Team,
+};
 
 use crate::{
     listing::{self, Listing, Row, Verb, View},
@@ -9,7 +15,7 @@ use crate::{
     session::Cluster,
 };
 
-const COLUMNS: [&str; 6] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Locked"];
+const COLUMNS: [&str; 7] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Models", "Locked"];
 
 /// Which teams.
 #[derive(Debug, clap::Args)]
@@ -46,8 +52,26 @@ fn row(Team { name, spec, is_locked, joined, .. }: Team<'_>) -> anyhow::Result<R
     let members = Vec::from_iter([&members].into_iter().chain(joined).filter(|it| !it.is_empty()).cloned()).join(",");
     let shared: Vec<_> = spec.shared_services.iter().map(|service| service.name.as_str()).collect();
     let locked = if is_locked { "yes" } else { "" };
-    let cells = vec![name.to_owned(), owners, members, viewers, shared.join(","), locked.to_owned()];
+    let cells = vec![
+        name.to_owned(),
+        owners,
+        members,
+        viewers,
+        shared.join(","),
+        models(&spec.shared_services),
+        locked.to_owned(),
+    ];
     Row::new(name, cells).with("Spec", &manifest::message_to_json(spec))
+}
+
+/// Like `fast,smart`. Of several shared Services, it says which one is limited to them.
+fn models(shares: &[SharedService]) -> String {
+    let limited = shares.iter().filter(|share| !share.models.is_empty());
+    let text = |share: &SharedService| match shares.len() {
+        1 => share.models.join(","),
+        _ => format!("{} at {}", share.models.join(","), share.name),
+    };
+    limited.map(text).collect::<Vec<_>>().join("; ")
 }
 
 fn people(members: &Members) -> String {

@@ -111,6 +111,16 @@ impl Edit {
     }
 }
 
+/// All values that the edits name, whether they add or remove them.
+pub(super) fn named(edits: &[Edit]) -> Input {
+    let mut input = Input::default();
+    for Edit { field, values, .. } in edits {
+        let earlier = input.take(field.name).unwrap_or_default();
+        input.set(field.name, [earlier.as_slice(), values.as_slice()].concat());
+    }
+    input
+}
+
 /// Writes the edits, and the uploads in `input`.
 pub(super) fn write(draft: Draft, edits: &[Edit], mut input: Input) -> anyhow::Result<Outcome> {
     for edit in edits {

@@ -75,6 +75,7 @@ const CASES: &[(&str, &str, &str)] = &[
         "owner=a owner-group=a member=a member-group=a viewer=a viewer-group=a share=ai upstream=a.test \
       allow-people=true allow-anonymous=true budget=5/month owners-manage-members=true per-member=1/month",
     ),
+    ("team", "share=ai", "model=a,b*"),
     (
         "identityprovider",
         "issuer=https://a admit=all client-id=a secret=a",

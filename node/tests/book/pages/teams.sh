@@ -17,5 +17,5 @@ octeliumctl login --domain octelium.localhost --address 127.0.0.1:8443 --ca-file
 # before: set member mia
 export OCTELIUM_HOME=$PWD/lea
 
-# before: Lend a Secret
+# before: Share a Service
 export OCTELIUM_HOME=$ADMINISTRATOR

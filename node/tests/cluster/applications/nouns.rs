@@ -109,11 +109,11 @@ const CASES: [Case; 14] = [
     },
     Case {
         before: "",
-        form: "/new-team name=NAME owners=ann members=bea groups=payments services=models upstreams=api.test people=yes total=50 viewer=vic",
-        command: "create team NAME --owner ann --member bea --member-group payments --share models --upstream api.test \
+        form: "/new-team name=NAME owners=ann members=bea groups=payments services=models models=fast upstreams=api.test people=yes total=50 viewer=vic",
+        command: "create team NAME --owner ann --member bea --member-group payments --share models --model fast --upstream api.test \
                   --allow-people --budget 50/month --viewer vic",
-        edit: "/team-settings?name=NAME services=more people=",
-        set: "set team NAME --share more --allow-people=false",
+        edit: "/team-settings?name=NAME services=more models=smart people=",
+        set: "set team NAME --share more --model smart --allow-people=false",
     },
     Case {
         before: "",

@@ -14,6 +14,7 @@ use super::{
     done::Done,
     field::{Control, Field},
     guided::Guided,
+    key::models::Models,
     page::{Form, Paths, Step},
     picker::Source,
     place::Place,
@@ -42,7 +43,7 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     let field = access::groups_field("Groups whose people are members");
     guided.set("member-group", "groups", form.add_choice(field, access::group_names(console).await, &[]));
     add_delegation(&mut form, &mut guided, &Team::default());
-    add_permissions(&mut form, &mut guided, &name, &Team::default()).await;
+    add_permissions(&mut form, &mut guided, &name, &Team::default(), Some(Vec::new())).await;
 
     if console.may_write("create", Kind::Budget, "").await {
         let field = Field::text("total", "Budget in US dollars").hint("What the team may spend on models each month.");
@@ -59,7 +60,8 @@ pub(crate) async fn settings(console: &Console) -> Outcome {
     let lead = format!("The team `{}` may use only what you permit.", stored.name());
     let (mut form, version) = Form::editing(console, "What it may use", &lead, &stored);
     let mut guided = Guided::new(&TEAM);
-    add_permissions(&mut form, &mut guided, stored.name(), &team).await;
+    let models = TEAM.field("model").and_then(|field| Draft::open(&TEAM, &stored).get(field));
+    add_permissions(&mut form, &mut guided, stored.name(), &team, models).await;
     add_delegation(&mut form, &mut guided, &team);
     guided.update(&mut form, Draft::open(&TEAM, &stored), &stored, &version, PATHS).await;
     finish(form, stored.name(), &format!("the permissions of `{}` are changed", stored.name())).await
@@ -118,7 +120,14 @@ fn add_delegation(form: &mut Form<'_>, guided: &mut Guided, team: &Team) {
     guided.replace("owners-manage-members", "delegated", ticked.iter().map(|_| true));
 }
 
-async fn add_permissions(form: &mut Form<'_>, guided: &mut Guided, own: &str, team: &Team) {
+/// `models` is `None` if the shared Services have different lists of them.
+async fn add_permissions(
+    form: &mut Form<'_>,
+    guided: &mut Guided,
+    own: &str,
+    team: &Team,
+    models: Option<Vec<String>>,
+) {
     let services = form.console.first(Kind::Service, SERVICES_MAX).await;
     let is_other =
         |service: &&str| name::suffix(service).is_some_and(|home| home != own && !name::is_reserved_namespace(home));
@@ -127,7 +136,21 @@ async fn add_permissions(form: &mut Form<'_>, guided: &mut Guided, own: &str, te
     let field = Field::text("services", "Services that it may call")
         .searches(&[Source::Resources(Kind::Service)])
         .hint("Its members and its own keys need no other rule there.");
-    guided.replace("share", "services", form.add_choice(field, offered, &current));
+    let shared = form.add_choice(field, offered, &current);
+    guided.replace("share", "services", &shared);
+
+    if let Some(models) = models {
+        let field =
+            Field::text("models", "Models that it may use").hint("Leave it empty for all. A name may end with `*`.");
+        let field = Box::pin(Models::read(form.console, "")).await.offer(field);
+        let entered = form.add_list(field, &models);
+        guided.omit(&["model"]);
+        if entered != models || shared.iter().any(|service| !current.contains(service)) {
+            guided.replace("model", "models", entered);
+        }
+    } else {
+        form.console.note("", "its Services have different lists of models, which can be changed only as YAML");
+    }
 
     let field = Field::text("upstreams", "Servers that its own Services may reach");
     let hint = "Such as `api.stripe.com`, `10.0.0.5:8080`, or `*` for the internet.";
