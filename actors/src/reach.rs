@@ -80,7 +80,7 @@ struct Subjects {
 pub struct Model<'a> {
     /// Empty for requests that name none.
     pub name: &'a str,
-    /// Whether written rules know it too, and not only `allow`s. They can't if it stands for many names.
+    /// Whether written rules know it too, and not only `allow`s. If it ends with `*`, only selectors can.
     pub is_exact: bool,
 }
 
@@ -195,7 +195,7 @@ impl Reach {
         let (mut found, mut identity) = (Vec::new(), Vec::new());
         let (mut policies, mut sifted) = (Vec::<&Policy>::new(), Vec::<Sifted>::new());
         let model = query.model.map(|it| if it.name.is_empty() { Value::Null } else { Value::string(it.name) });
-        let is_exact = query.model.is_some_and(|model| model.is_exact);
+        let exact = query.model.filter(|model| model.is_exact).map(|model| model.name);
         for &at in query.targets {
             if !query.is_whole && !query.added.is_empty() && !added.iter().any(|policy| policy.at(at).may_allow()) {
                 continue;
@@ -221,7 +221,7 @@ impl Reach {
             if !sifted.iter().any(|open| open.may_allow()) {
                 continue;
             }
-            let unknown = (caller.part.is_some() || is_exact).then(|| target.unknown_with(caller.part, is_exact));
+            let unknown = (caller.part.is_some() || exact.is_some()).then(|| target.unknown_with(caller.part, exact));
             let mut context = caller.within(target.context(unknown.as_ref().unwrap_or(&target.unknown)));
             context.model = model.as_ref();
             context.caller_policies = Some([query.added, query.policies]);
@@ -375,9 +375,11 @@ impl Target {
         }
     }
 
-    fn unknown_with(&self, of_caller: Option<&'static str>, knows_model: bool) -> Unknown {
+    fn unknown_with(&self, of_caller: Option<&'static str>, model: Option<&str>) -> Unknown {
+        let ending = model.filter(|name| name.ends_with('*')).map(|_| "llm.ending");
+        let knows_model = model.is_some() && ending.is_none();
         let parts = self.parts.iter().map(|&part| if knows_model && part == "llm" { "llm.call" } else { part });
-        Unknown::new(parts.chain(of_caller).collect())
+        Unknown::new(parts.chain(of_caller).chain(ending).collect())
     }
 
     fn context<'a>(&'a self, unknown: &'a Unknown) -> Context<'a> {

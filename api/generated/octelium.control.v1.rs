@@ -3363,6 +3363,9 @@ pub struct AccessGrant {
     /// or `if` and the condition.
     #[prost(string, tag = "6")]
     pub summary: ::prost::alloc::string::String,
+    /// Whether `condition` is all in words. Otherwise it may have CEL or Rego.
+    #[prost(bool, tag = "7")]
+    pub is_in_words: bool,
 }
 impl ::prost::Name for AccessGrant {
     const NAME: &'static str = "AccessGrant";

@@ -75,7 +75,7 @@ fn time(at: Option<Timestamp>) -> String {
 pub struct UsedAlike {
     /// Their full names.
     pub services: Vec<String>,
-    /// `2030-01-31`, `2030-01-31 or later`, `never since 2030-01-01` or `unknown`. Empty if the grant has no last uses.
+    /// `2030-01-31`, `2030-01-31 or later`, `unused since 2030-01-01` or `unknown`. Empty if the grant has no last uses.
     pub last_use: String,
 }
 
@@ -98,7 +98,7 @@ pub fn by_last_use(grant: &AccessGrant) -> Vec<UsedAlike> {
         let last_use = match (used.map(date), since.map(date)) {
             (Some(used), _) if is_exact => used,
             (Some(used), _) => format!("{used} or later"),
-            (None, Some(since)) => format!("never since {since}"),
+            (None, Some(since)) => format!("unused since {since}"),
             (None, None) => "unknown".to_owned(),
         };
         UsedAlike { services, last_use }

@@ -22,7 +22,8 @@ impl Unknown {
     ///
     /// Wider parts are `http`, `grpc`, `llm`, `mcp`, `a2a` and `openapi` of the request, `grpc.method` for all of a call but its package,
     /// `user` with its Groups, `profile` for what a provider tells of a new User, `service` with its Namespace, `upstream` and `time`.
-    /// `marks` is a part of `session`, and `llm.call` is all of `llm` but the model.
+    /// `marks` is a part of `session`, and `llm.call` is all of `llm` but the model. With `llm.ending` beside `llm`, selectors know how
+    /// the model's name begins.
     pub fn new(parts: Vec<&'static str>) -> Self {
         Self { parts, met: RefCell::default() }
     }

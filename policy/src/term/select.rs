@@ -9,7 +9,7 @@ use octelium_api::{
 
 use super::{hidden_model, request};
 use crate::{
-    Budget, EvalError, LlmField, McpField, OpenApiField, Reads, ServiceView,
+    Budget, EvalError, LlmField, McpField, OpenApiField, Reads, ServiceView, Value,
     access::{Access, HttpField, Input, Via},
     condition,
     value::View,
@@ -133,6 +133,9 @@ impl Select {
         };
         match test(&Access::Llm(LlmField::Model), input, budget, is_listed) {
             Err(EvalError::Unknown) if let Some(all) = hidden_model(input) => is_listed(all),
+            Err(EvalError::Unknown) if let (Mode::Admits, Some(start)) = (self.mode, start_of_model(input)) => {
+                covers_start(names, start).ok_or(EvalError::Unknown)
+            }
             found => found,
         }
     }
@@ -161,6 +164,22 @@ impl Select {
             Mode::Restricts(_) => is_listed || !is_grpc(input) && request::overrides_method(input, budget)?,
         })
     }
+}
+
+/// How the model's name begins, if a review asks about all names with that beginning.
+fn start_of_model(input: Input<'_>) -> Option<&str> {
+    match input.ctx.model? {
+        Value::String(pattern) if input.ctx.unknown?.has("llm.ending") => pattern.strip_suffix('*'),
+        _ => None,
+    }
+}
+
+/// Whether the names that begin like this are listed. `None` if only some of them are.
+fn covers_start(names: &[String], start: &str) -> Option<bool> {
+    if names.iter().filter_map(|name| name.strip_suffix('*')).any(|listed| start.starts_with(listed)) {
+        return Some(true);
+    }
+    names.iter().all(|name| !name.starts_with(start)).then_some(false)
 }
 
 fn service<'a>(input: Input<'a>) -> Result<&'a dyn ServiceView, EvalError> {

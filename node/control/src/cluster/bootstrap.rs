@@ -324,6 +324,14 @@ fn policies() -> Vec<Policy> {
     ]
 }
 
+/// What an expression of the built-in Policies means, for a review of access.
+pub(crate) fn built_in_words(expression: &str) -> Option<&'static str> {
+    match expression {
+        SAFE_METHODS => Some("the method is GET, HEAD or OPTIONS"),
+        _ => (expression == reads()).then_some("the call only reads"),
+    }
+}
+
 /// True for methods that only read.
 fn reads() -> String {
     format!("{READ_PREFIXES:?}.exists(verb, ctx.request.grpc.method.startsWith(verb))")

@@ -64,6 +64,7 @@ struct Grant {
     through: String,
     rule: String,
     condition: String,
+    is_in_words: bool,
     /// In place of the condition, unless it is empty.
     summary: String,
 }
@@ -135,10 +136,11 @@ impl Holder {
             .collect();
         let grants = rows.iter().take(grants_max).map(|(grant, used)| Grant {
             services: review::services(&used.services, used.services.len()),
-            last_use: used.last_use.clone(),
+            last_use: last_use(&used.last_use),
             through: grant.through.clone(),
-            rule: text::cut(&grant.rule, 200),
+            rule: text::cut(&rules(&grant.rule), 200),
             condition: text::cut(&grant.condition, 600),
+            is_in_words: grant.is_in_words,
             summary: text::cut(&grant.summary, 600),
         });
         let about = if holder.email.is_empty() { &holder.display_name } else { &holder.email };
@@ -156,6 +158,27 @@ impl Holder {
             more: rows.len().saturating_sub(grants_max),
         }
     }
+}
+
+/// What stands in a table's column, as a line of its own.
+fn last_use(cell: &str) -> String {
+    match cell.strip_prefix("unused") {
+        Some(since) => format!("Unused{since}"),
+        None if cell.is_empty() => String::new(),
+        None => format!("Last use: {cell}"),
+    }
+}
+
+/// The API names an `allow` by its place in the manifest, which those who use the forms have never seen.
+fn rules(names: &str) -> String {
+    let in_words = |name| match str::strip_prefix(name, "the Service's spec.") {
+        Some("allow") => "the Service's list of callers",
+        Some(path) if path.ends_with("].allow") => "the list of callers of a part of the Service",
+        _ => name,
+    };
+    let mut all: Vec<_> = names.split("; ").map(in_words).collect();
+    all.dedup();
+    all.join("; ")
 }
 
 pub(crate) async fn download(console: &Console) -> Outcome {

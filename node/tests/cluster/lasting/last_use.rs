@@ -108,12 +108,12 @@ async fn each_row_has_its_own_last_use_and_one_command_lists_the_unused() {
     let early = run("auth review --unused 90d").await;
     assert!(early.code != 0 && early.out.is_empty() && early.errors.contains("known only since"), "{early:?}");
     let table = run("auth review").await.ok();
-    assert!(table.contains("never since ") && table.lines().all(|line| line.chars().count() <= 140), "{table}");
+    assert!(table.contains("unused since ") && table.lines().all(|line| line.chars().count() <= 140), "{table}");
     assert!(!table.contains(reads) && run("auth review -o wide").await.ok().contains(reads));
     let browser = open(root, &[cluster.https], &cluster.node.ca_file).await;
-    assert!(visit(&browser, "/access?user=bot").await.text().contains("never since "));
+    assert!(visit(&browser, "/access?user=bot").await.text().contains("Unused since "));
     let page = visit(&browser, "/access?unused=90d").await.text();
-    assert!(page.contains("known only since") && !page.contains("never since"), "{page}");
+    assert!(page.contains("known only since") && !page.contains("Unused since"), "{page}");
 
     root.core().delete_user(deletion("bot")).await.unwrap();
     next_second().await;

@@ -261,7 +261,7 @@ async fn administrators_are_listed_however_they_have_become_one() {
         &format!("budgets: if {of_budgets}"),
         &format!("control: if {of_control}"),
         "full: always",
-        r#"reader: if ["Get", "List", "Wait"].exists(verb, ctx.request.grpc.method.startsWith(verb))"#,
+        "reader: if the call only reads",
     ];
     assert_eq!(who_can(api, API_SERVICE).await, expected);
 

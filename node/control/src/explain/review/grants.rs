@@ -276,6 +276,7 @@ impl<'a> Review<'a> {
             let condition = provider.condition(self.selection, group);
             for mut grant in self.grouped(&caller, query, &way, &reached)?.into_iter().chain(of_teams) {
                 grant.words.require(&condition);
+                grant.words.has_code |= !condition.is_empty();
                 grant.gates.require(&condition);
                 grants.push(grant);
             }

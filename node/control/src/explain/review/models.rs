@@ -231,7 +231,7 @@ impl Review<'_> {
         if words.is_always() && words.marks.is_empty() {
             return Ok(Some(case.reached));
         }
-        let model = Some(Model { name, is_exact: is_exact && !name.ends_with('*') });
+        let model = Some(Model { name, is_exact });
         Ok(self.find(case.caller, Query { targets: &[case.reached.target], model, ..case.query })?.pop())
     }
 }
@@ -277,6 +277,7 @@ impl Summary<'_> {
             let each = conditions.iter().map(|(access, names)| format!("{} {access}", listed("model", names)));
             words = Words { limits: each.collect::<Vec<_>>().join("; "), ..Words::default() };
         }
+        words.has_code = self.admitted.iter().any(|(_, outlook)| all[*outlook].has_code);
         words.is_abridged = self.admitted.iter().any(|(_, outlook)| all[*outlook].is_abridged);
         Some(Words { rule: Vec::from_iter(rules).join("; "), ..words })
     }

@@ -16,7 +16,10 @@ use octelium_consensus::State;
 use octelium_policy::{EvalError, Origin, Outlook, Step};
 
 use super::selection::Selection;
-use crate::explain::{short_forms, why::approvers};
+use crate::{
+    cluster::bootstrap::built_in_words,
+    explain::{short_forms, why::approvers},
+};
 
 const SOURCE_BYTES_MAX: usize = 1_000;
 const TEXT_BYTES_MAX: usize = 4_000;
@@ -32,6 +35,8 @@ pub struct Words {
     pub marks: String,
     /// Whether a part of the condition is cut off, or withheld from the reader.
     pub is_abridged: bool,
+    /// Whether the condition may have an expression that somebody has written.
+    pub has_code: bool,
 }
 
 impl Words {
@@ -87,6 +92,7 @@ impl Words {
             rule: self.rule.clone(),
             condition: joined(&self.limits, "; ", &self.condition),
             summary: if self.limits.is_empty() && self.marks.is_empty() { String::new() } else { self.summary() },
+            is_in_words: !self.has_code,
             ..AccessGrant::default()
         }
     }
@@ -127,6 +133,8 @@ impl<'a> Writer<'a> {
             let who = approval.map_or_else(|| "a person".to_owned(), approvers).replace('`', "");
             let when = Some(self.occasion(step)).filter(|when| *when != allowed).unwrap_or_default();
             words.is_abridged |= self.matches(step).is_abridged();
+            words.has_code |=
+                self.requirement(step).map_or_else(|| self.matches(step).has_code(), |it| !it.when.is_empty());
             words.condition = joined(&words.condition, ", and ", &format!("approved by {who}{when}"));
         }
         for step in marks {
@@ -163,12 +171,13 @@ impl<'a> Writer<'a> {
         let allowed = self.allowed(&rules, only.is_some()).join(AND, granted);
         let mut words = Words::new(&self.names(allowing.iter().copied()), "");
         words.is_abridged = allowed.is_abridged();
+        words.has_code = allowed.has_code();
         words.limit(&self.limits(&limiting, if only.is_some() { &allowing } else { &[] })?);
         words.limit(&only.unwrap_or_default());
 
         words.condition = match allowed {
             Formula::Always(true) if is_bounded || !words.is_always() => String::new(),
-            allowed => allowed.text().unwrap_or_else(|| "its rules allow the request".to_owned()),
+            allowed => allowed.phrase().unwrap_or_else(|| "its rules allow the request".to_owned()),
         };
         Some(words)
     }
@@ -209,7 +218,7 @@ impl<'a> Writer<'a> {
     fn matches(&self, step: &Step<'_>) -> Formula {
         match holds(step).join(AND, self.is_enforced(step)) {
             Formula::Text { .. } if !self.shows(step) => {
-                Formula::term(format!("[{}] matches", self.name(step))).abridged_if(true)
+                Formula::words(format!("[{}] matches", self.name(step))).abridged_if(true)
             }
             Formula::Text { .. } if let Some(within) = self.within_share(step) => {
                 if step.effect == "ALLOW" {
@@ -235,7 +244,7 @@ impl<'a> Writer<'a> {
         let service = text.split('"').nth(1)?;
         let shares: Vec<_> = shares.iter().filter(|share| canonical_service(&share.name) == service).collect();
         let [share] = shares[..] else { return None };
-        (!share.selects_all()).then(|| Formula::term(share.words("")))
+        (!share.selects_all()).then(|| Formula::words(share.words("")))
     }
 
     fn name(&self, step: &Step<'_>) -> String {
@@ -298,7 +307,7 @@ fn formula(condition: &Condition, bytes_max: usize) -> Formula {
         of.iter().fold(Formula::Always(operator == AND), |all, one| all.join(operator, formula(one, bytes_max)))
     };
     match &condition.r#type {
-        Some(condition::Type::Match(text)) => term(text),
+        Some(condition::Type::Match(text)) => term(text).or_in_words(built_in_words(text)),
         Some(condition::Type::Not(text)) => term(text).negated(),
         Some(condition::Type::All(all)) => joined(&all.of, AND),
         Some(condition::Type::Any(any)) => joined(&any.of, OR),
@@ -307,7 +316,7 @@ fn formula(condition: &Condition, bytes_max: usize) -> Formula {
             let module = opa.r#type.as_ref().map_or("", |condition::opa::Type::Inline(text)| text);
             term(&format!("Rego {{ {module} }}"))
         }
-        Some(condition::Type::Select(selector)) => Formula::term(selector.words("")),
+        Some(condition::Type::Select(selector)) => Formula::words(selector.words("")),
         Some(condition::Type::MatchAny(holds)) => Formula::Always(*holds),
         None => Formula::Always(false),
     }
@@ -322,6 +331,8 @@ enum Formula {
     /// With the weakest operator that may stand outside its brackets.
     Text {
         text: String,
+        /// The same without symbols, if all of its terms can be said in words.
+        phrase: Option<String>,
         operator: &'static str,
         is_abridged: bool,
     },
@@ -330,7 +341,19 @@ enum Formula {
 impl Formula {
     fn term(text: String) -> Self {
         let operator = if text.contains("||") || text.contains('?') { "?" } else { AND };
-        Self::Text { text, operator, is_abridged: false }
+        Self::Text { text, phrase: None, operator, is_abridged: false }
+    }
+
+    /// A term that isn't an expression.
+    fn words(text: String) -> Self {
+        Self::term(text.clone()).or_in_words(Some(&text))
+    }
+
+    fn or_in_words(mut self, words: Option<&str>) -> Self {
+        if let Self::Text { phrase, .. } = &mut self {
+            *phrase = words.map(str::to_owned);
+        }
+        self
     }
 
     fn abridged_if(mut self, lacks_a_part: bool) -> Self {
@@ -344,18 +367,29 @@ impl Formula {
         matches!(self, Self::Text { is_abridged: true, .. })
     }
 
+    fn has_code(&self) -> bool {
+        matches!(self, Self::Text { phrase: None, .. })
+    }
+
     fn text(self) -> Option<String> {
         if let Self::Text { text, .. } = self { Some(text) } else { None }
+    }
+
+    /// In words, if it can be said so.
+    fn phrase(self) -> Option<String> {
+        if let Self::Text { text, phrase, .. } = self { Some(phrase.unwrap_or(text)) } else { None }
     }
 
     fn negated(self) -> Self {
         match self {
             Self::Always(holds) => Self::Always(!holds),
-            Self::Text { text, operator: NOT, is_abridged } => {
-                Self::term(text["!(".len()..text.len() - 1].to_owned()).abridged_if(is_abridged)
+            Self::Text { text, phrase, operator: NOT, is_abridged } => {
+                let phrase = phrase.as_deref().and_then(|phrase| phrase.strip_prefix("not (")?.strip_suffix(')'));
+                Self::term(text["!(".len()..text.len() - 1].to_owned()).or_in_words(phrase).abridged_if(is_abridged)
             }
-            Self::Text { text, is_abridged, .. } => {
-                Self::Text { text: format!("!({text})"), operator: NOT, is_abridged }
+            Self::Text { text, phrase, is_abridged, .. } => {
+                let phrase = phrase.map(|phrase| format!("not ({phrase})"));
+                Self::Text { text: format!("!({text})"), phrase, operator: NOT, is_abridged }
             }
         }
     }
@@ -371,9 +405,15 @@ impl Formula {
                     Self::Always(holds)
                 }
             }
-            (Self::Text { text: left, operator: of_left, .. }, Self::Text { text: right, operator: of_right, .. }) => {
+            (
+                Self::Text { text: left, phrase: left_phrase, operator: of_left, .. },
+                Self::Text { text: right, phrase: right_phrase, operator: of_right, .. },
+            ) => {
+                let joint = if operator == AND { " and " } else { ", or " };
+                let phrases = left_phrase.zip(right_phrase);
                 Self::Text {
                     text: operand(left, of_left) + operator + &operand(right, of_right),
+                    phrase: phrases.map(|(left, right)| operand(left, of_left) + joint + &operand(right, of_right)),
                     operator,
                     is_abridged,
                 }
@@ -385,6 +425,18 @@ impl Formula {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn words_are_joined_by_words_unless_an_expression_is_among_them() {
+        let words = |text: &str| Formula::words(text.to_owned());
+        let both = || words("it is a").join(OR, words("it is b")).join(AND, words("it is c").negated());
+
+        assert_eq!(both().phrase().unwrap(), "(it is a, or it is b) and not (it is c)");
+        assert_eq!(words("it is a").negated().negated().phrase().unwrap(), "it is a");
+        let mixed = both().join(AND, Formula::term("x == 1".to_owned()));
+        assert!(mixed.has_code());
+        assert_eq!(mixed.phrase().unwrap(), "(it is a || it is b) && !(it is c) && x == 1");
+    }
 
     #[test]
     fn a_formula_is_abridged_while_it_has_a_term_that_was_cut() {

@@ -31,7 +31,7 @@ async fn a_team_sees_its_own_and_learns_no_hidden_rule() {
     let each =
         |names: &[&str], access: &str| names.iter().map(|name| format!("{name}: if {access}")).collect::<Vec<_>>();
     assert_eq!(who_can(ann, "ai").await, each(&["ann", "max", "shop.payments"], "the model is gpt-*"));
-    assert_eq!(who_can(ann, "shared").await, each(&["ann", "max", "shop.payments"], "!([Policy guard] matches)"));
+    assert_eq!(who_can(ann, "shared").await, each(&["ann", "max", "shop.payments"], "not ([Policy guard] matches)"));
     assert_eq!(
         who_can(root, "shared").await,
         each(&["ann", "bea", "max", "shop.payments", "vic"], &format!("!({hidden})"))

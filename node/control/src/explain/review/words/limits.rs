@@ -106,13 +106,13 @@ impl Writer<'_> {
     pub(super) fn of_allow(&self, step: &Step<'_>) -> Option<Formula> {
         let (subject, allow) = self.allow(step)?;
         let preposition = if matches!(subject, Subject::Route(_)) { "" } else { "for " };
-        let term = |requests| Formula::term(format!("the request is {preposition}{requests}"));
+        let term = |requests| Formula::words(format!("the request is {preposition}{requests}"));
         let requests = self.requests(step).map_or(Formula::Always(true), term);
         if self.knows_caller(allow) {
             return Some(requests);
         }
 
-        let terms = short_forms::caller_terms(allow).map(Formula::term);
+        let terms = short_forms::caller_terms(allow).map(Formula::words);
         let caller = terms.fold(Formula::Always(false), |any, term| any.join(OR, term));
         Some(if step.effect == "ALLOW" { caller } else { caller.negated() }.join(AND, requests))
     }
@@ -120,7 +120,7 @@ impl Writer<'_> {
     /// When a rule applies, like ` under /admin when marked private`. Empty for always.
     pub(super) fn occasion(&self, step: &Step<'_>) -> String {
         let Some(requirement @ Requirement { when, .. }) = self.requirement(step) else {
-            return self.matches(step).text().map(|text| format!(" when {text}")).unwrap_or_default();
+            return self.matches(step).phrase().map(|text| format!(" when {text}")).unwrap_or_default();
         };
 
         let source = step.policy.origin().source();
@@ -128,12 +128,12 @@ impl Writer<'_> {
         let mut applies =
             if matches!(source, Source::Requirement(_)) { Formula::Always(true) } else { self.is_enforced(step) };
         if !requirement.selects_all() && step.result.is_err() {
-            applies = applies.join(AND, Formula::term(requirement.words("")));
+            applies = applies.join(AND, Formula::words(requirement.words("")));
         }
         if !when.is_empty() && step.result.is_err() {
             let written = Condition { r#type: Some(condition::Type::Match(when.clone())) };
             applies = applies.join(AND, formula(&written, SOURCE_BYTES_MAX));
         }
-        short_forms::occasion(requirement, source, applies.text())
+        short_forms::occasion(requirement, source, applies.phrase())
     }
 }
