@@ -41,6 +41,8 @@ pub struct Hints<'a> {
     pub excluded: Option<Term<'a>>,
     /// A text that some field must contain. The name will do.
     pub search: &'a str,
+    /// Whether that field must be the name.
+    pub searches_only_name: bool,
     pub name_prefix: &'a str,
 }
 
@@ -97,7 +99,9 @@ impl Listing<'_> {
             && state.scan(self.kind).take(1).all(|first| self.allows(&first.object));
         let is_listed = |&(name, order): &(&str, Order)| {
             let matches = |row: Row| contains(row.encode(), self.hints.search) && self.read(&row).is_some();
-            is_open && contains(name, self.hints.search) || state.row_at(self.kind, order).is_some_and(matches)
+            let is_named = contains(name, self.hints.search);
+            let may_match = is_named || !self.hints.searches_only_name;
+            is_open && is_named || may_match && state.row_at(self.kind, order).is_some_and(matches)
         };
 
         let named = state.named_orders(self.kind, self.hints.name_prefix);

@@ -103,7 +103,7 @@ macro_rules! search {
             }
 
             fn hints(&self) -> Hints<'_> {
-                Hints { search: &self.search, ..Hints::default() }
+                Hints { search: &self.search, searches_only_name: true, ..Hints::default() }
             }
         })*
     };
@@ -193,7 +193,7 @@ fn wants_session(options: &ListSessionOptions, object: &Object) -> bool {
 }
 
 fn team_hints<'a>(team: &'a str, search: &'a str, name_prefix: &'a str) -> Hints<'a> {
-    Hints { required: (!team.is_empty()).then_some(Term::Namespace(team)), excluded: None, search, name_prefix }
+    Hints { required: (!team.is_empty()).then_some(Term::Namespace(team)), search, name_prefix, ..Hints::default() }
 }
 
 fn credential_hints(options: &ListCredentialOptions) -> Hints<'_> {
@@ -205,6 +205,7 @@ fn session_hints(options: &ListSessionOptions) -> Hints<'_> {
         required: options.is_connected.then_some(Term::Connected),
         excluded: Some(Term::Tasks),
         search: &options.search,
+        searches_only_name: true,
         name_prefix: "",
     }
 }
