@@ -106,7 +106,7 @@ await step("on a phone, the frame is small and a menu has the forms", async () =
 });
 
 await step("a key is revoked after a confirmation", async () => {
-  await open("/people?tab=keys");
+  await open("/keys");
   await page.getByLabel("Revoke nightly").click();
   await page.getByText("Its token never works again").waitFor();
   await audit(page);

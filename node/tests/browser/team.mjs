@@ -18,9 +18,9 @@ try {
     if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${index}.png`, fullPage: true });
   }
   const navigation = page.getByRole("navigation", { name: "Console" });
-  assert.deepEqual(await navigation.locator("> a").allInnerTexts(), ["Overview", "Services", "AI", "People", "Activity", "System"]);
+  assert.deepEqual(await navigation.locator("> a").allInnerTexts(), ["Overview", "Services", "AI", "Keys", "People", "Activity", "System"]);
   const sections = await navigation.locator("div a").allTextContents();
-  assert.deepEqual(sections, ["Models", "Spending", "People and keys", "Teams", "Access", "Traffic", "Tasks", "Why", "Changes", "Notifications", "Resources"]);
+  assert.deepEqual(sections, ["Models", "Spending", "Users and Groups", "Teams", "Access", "Traffic", "Tasks", "Why", "Changes", "Notifications", "Resources"]);
 } finally {
   await browser.close();
 }

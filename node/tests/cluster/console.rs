@@ -4,7 +4,9 @@ mod charts;
 mod editor;
 mod entrance;
 mod forms;
+mod places;
 mod spending;
+mod team;
 
 use std::collections::BTreeSet;
 
@@ -29,7 +31,7 @@ use crate::{
     },
 };
 
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 15] = [
     "",
     "/services",
     "/traffic",
@@ -38,6 +40,7 @@ const PAGES: [&str; 14] = [
     "/models",
     "/spending",
     "/people",
+    "/keys",
     "/teams",
     "/access",
     "/notifications",
@@ -134,11 +137,11 @@ async fn buttons_work_only_from_the_console_and_in_the_visitors_name() {
     let status = async || cluster.call(&get("wiki", "/").token(&robot.access)).await.status;
     let press = async |list: &str, label: &str| {
         let asked = olga.click(&visit(&olga, &format!("/people?{list}")).await, label).await;
-        olga.submit(&asked, "/console/people", &[]).await
+        olga.submit(&asked, asked.url.path(), &[]).await
     };
 
     let asked = olga.click(&visit(&olga, "/people?tab=keys&q=robot").await, "Revoke").await;
-    let (url, fields) = asked.form("/console/people");
+    let (url, fields) = asked.form("/console/keys");
     let body = |csrf: &str| format!("csrf={csrf}&action=revoke&name={}", robot.credential);
     for (origin, csrf) in [(WIKI, fields[0].1.as_str()), ("null", &fields[0].1), (PORTAL, "guessed")] {
         let headers = [("Origin", origin), ("Content-Type", "application/x-www-form-urlencoded")];
@@ -217,13 +220,22 @@ async fn markup_stays_text_and_long_lists_have_pages() {
     assert!(cluster.api.control().read_access_log(misused).await.is_err());
 
     let (why, search) = (format!("/why?id={}", ids[0]), "%22%3E%3Cx-mark%3E");
-    let asked = ["/services?q=", "/traffic?user=", "/people?q=", "/why?id=", "/changes?kind=User&name="]
-        .map(|rest| format!("{rest}{search}"));
+    let asked = [
+        "/services?q=",
+        "/traffic?user=",
+        "/people?q=",
+        "/search?text=",
+        "/traffic?team=",
+        "/why?id=",
+        "/changes?kind=User&name=",
+    ]
+    .map(|rest| format!("{rest}{search}"));
     let stored = [
         "/services",
         "/services?name=marked",
         "/traffic",
         "/people?q=marked",
+        "/search?text=marked",
         "/changes?kind=Service&name=marked",
         &why,
     ];

@@ -4,6 +4,7 @@ use askama::Template;
 use octelium_api::{capacity, control::Capacity};
 
 use super::text::{State, state};
+use crate::words;
 
 #[derive(Template)]
 #[template(path = "console/capacity.html")]
@@ -30,7 +31,8 @@ impl Table {
                 capacity::LOW_PERCENT..100 => Some(state("warn", "Near the limit")),
                 100.. => Some(state("bad", "At the limit")),
             };
-            Row { of: one.clone(), amounts: capacity::amounts(one), percent, alert }
+            let amounts = if one.is_bytes { capacity::amounts(one) } else { [one.used, one.limit].map(words::number) };
+            Row { of: one.clone(), amounts, percent, alert }
         };
         Self { rows: all.iter().map(row).collect() }
     }

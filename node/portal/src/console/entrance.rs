@@ -106,6 +106,10 @@ async fn route(visit: &mut Visit) -> Outcome {
     match (is_post, path.as_str()) {
         _ if !is_post && visit.request.method != Method::GET => Err(not_found()),
         (false, "/console/") => Ok(page::redirect("/console")),
+        // Keys were a tab of that page, and bookmarks still lead there.
+        (false, "/console/people") if visit.request.query.split('&').any(|pair| pair == "tab=keys") => {
+            Ok(page::redirect(&format!("/console/keys?{}", visit.request.query)))
+        }
         (false, "/console/open") => Ok(door(visit, StatusCode::OK, true)),
         (true, "/console/open") => {
             let (cookie, life) = visit.logins.open_console(&visit.request.client, &visit.field("token")).await?;

@@ -75,6 +75,7 @@ pub(crate) async fn buttons(console: &Console) -> Html {
             "providers" => &[SIGN_ON],
             _ => &[INVITE, KEY, GROUP, SIGN_ON],
         },
+        "/console/keys" => &[KEY],
         "/console/teams" => &[TEAM],
         "/console/models" => &[PROVIDER, MODEL, MCP, BUDGET],
         "/console/services" => &[PUBLISH, PROVIDER, MCP, EGRESS],

@@ -69,6 +69,7 @@ struct Frame<'a> {
     around: &'a Surroundings,
     navigation: Vec<Entry>,
     version: &'a str,
+    help: &'static str,
     path: &'a str,
     title: &'a str,
     /// The section, if the page is one of its details.
@@ -100,6 +101,7 @@ impl Console {
             around: &self.surroundings,
             navigation: self.surroundings.navigation(self.section),
             version: &assets::VERSION,
+            help: super::help::address(),
             path: self.section,
             title,
             parent: sections.find(|section| section.path == self.section && section.label != title),

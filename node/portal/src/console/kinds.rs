@@ -19,6 +19,8 @@ use super::{
 
 /// The Namespaces among which a visitor's teams are looked for.
 const NAMESPACES_MAX: u32 = 900;
+/// A search decodes each User or key. Among more than these, it asks the index of names instead.
+const SEARCHED_MAX: u32 = 2_000;
 
 /// What the options of all lists have in common.
 #[derive(Clone, PartialEq, Message)]
@@ -48,6 +50,18 @@ impl List {
     fn objects(&self, kind: Kind) -> Vec<Object> {
         self.items.iter().filter_map(|item| kind.decode(item).ok()).collect()
     }
+
+    fn total(&self) -> u32 {
+        self.meta.as_ref().map_or(0, |meta| meta.total_count)
+    }
+}
+
+/// What a search has found among the resources of one kind that the visitor may list.
+pub struct Matches {
+    pub first: Vec<Object>,
+    pub total: u32,
+    /// Whether they were so many that only the beginnings of their names were searched.
+    pub is_by_prefix: bool,
 }
 
 /// The paths of the methods that get and list a kind. The only ClusterConfig has no list.
@@ -117,12 +131,27 @@ impl Console {
         self.first_of(Kind::Namespace, options, count).await
     }
 
+    /// The first resources with this text in their name, or in what else their list searches.
+    pub(super) async fn search(&self, kind: Kind, text: &str, count: u32) -> Matches {
+        let is_long = matches!(kind, Kind::User | Kind::Credential)
+            && self.page_of(kind, ListOptions::default(), 1).await.total() > SEARCHED_MAX;
+        let options = match is_long {
+            true => ListOptions { name_prefix: text.to_owned(), ..Default::default() },
+            false => ListOptions { search: text.to_owned(), ..Default::default() },
+        };
+        let list = self.page_of(kind, options, count).await;
+        Matches { first: list.objects(kind), total: list.total(), is_by_prefix: is_long }
+    }
+
     async fn first_of(&self, kind: Kind, options: ListOptions, count: u32) -> Vec<Object> {
+        self.page_of(kind, options, count).await.objects(kind)
+    }
+
+    async fn page_of(&self, kind: Kind, options: ListOptions, count: u32) -> List {
         let common =
             Some(CommonListOptions { items_per_page: count, order_by: Some(lists::BY_NAME), ..Default::default() });
         let method = Method::<ListOptions, List>::new(methods(kind).1);
-        let list = self.read(method, ListOptions { common, ..options }).await;
-        list.unwrap_or_default().objects(kind)
+        self.read(method, ListOptions { common, ..options }).await.unwrap_or_default()
     }
 
     /// For each verb, kind and name, whether the visitor may do that here, at least with some content. An empty name stands for any.

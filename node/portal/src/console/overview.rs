@@ -1,13 +1,14 @@
-//! The first page: what needs attention, and the traffic of a period.
+//! The first page: what needs attention, this month's money, and the traffic of a period.
 
 pub mod attention;
 pub mod first_steps;
+mod money;
 
 use askama::Template;
 use chrono::DateTime;
 use octelium_api::control::{Cause, Figures, GetTrafficRequest, GetTrafficResponse, ServiceFigures};
 
-use self::attention::Attention;
+use self::{attention::Attention, money::Money};
 use super::{
     Console, Outcome, Response,
     api::Method,
@@ -44,6 +45,7 @@ pub struct Choice {
 #[template(path = "console/overview.html")]
 struct Overview {
     attention: Attention,
+    money: Money,
     /// `None` if the User may not see it.
     charts: Option<Charts>,
     services: Vec<Service>,
@@ -94,7 +96,11 @@ struct CauseRow {
 }
 
 pub(crate) async fn show(console: &Console) -> Outcome {
-    let (traffic, attention) = tokio::join!(read_traffic(console, range_seconds(console)), Attention::gather(console));
+    let (traffic, attention, money) = tokio::join!(
+        read_traffic(console, range_seconds(console)),
+        Attention::gather(console),
+        Box::pin(Money::read(console))
+    );
     let services = traffic.iter().flat_map(|traffic| &traffic.services).filter(|of| !of.service.is_empty());
     let causes = traffic.as_ref().map_or(&[][..], |traffic| &traffic.causes);
     let most = causes.first().map_or(0, |cause| cause.requests);
@@ -104,6 +110,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         .unwrap_or_default();
     let overview = Overview {
         attention,
+        money,
         charts: traffic.as_ref().map(|traffic| Charts::of(console, traffic)),
         services: services.take(ROWS_MAX).map(Service::of).collect(),
         causes: causes.iter().take(ROWS_MAX).map(|cause| CauseRow::of(cause, most, &period)).collect(),

@@ -1,11 +1,12 @@
-//! Users, Sessions and keys, with the buttons that lock and revoke them, and Groups and identity providers.
+//! Users, Sessions and keys, with the buttons that lock and revoke them, and Groups and identity providers. Keys have a place of
+//! their own in the navigation, and the others are the tabs of one page.
 
 pub mod rows;
 
 use askama::Template;
 use octelium_api::{
     Kind,
-    control::SetLockRequest,
+    control::{SetLockRequest, SummarizeUsageRequest},
     core::{ListCredentialOptions, ListSessionOptions, ListUserOptions},
     meta::{DeleteOptions, ObjectReference},
     name,
@@ -19,8 +20,13 @@ use super::{
     frame,
     lists::{self, Pager},
     overview::Choice,
+    spending::SUMMARIZE_USAGE,
     url,
 };
+use crate::{month::Month, words::Dollars};
+
+pub const LIST_GROUP: &str = "/octelium.api.main.core.v1.MainService/ListGroup";
+const KEYS_PATH: &str = "/console/keys";
 
 struct Tab {
     value: &'static str,
@@ -82,7 +88,7 @@ static TABS: [Tab; 5] = [
         label: "Groups",
         kind: Kind::Group,
         noun: "Group",
-        list: "/octelium.api.main.core.v1.MainService/ListGroup",
+        list: LIST_GROUP,
         page: "/console/group",
         columns: ["Group", "Policies", "Owner", "Created"],
         hint: ("A Group gives several people the same access. On the command line:", "octeliumctl create group NAME"),
@@ -113,11 +119,44 @@ struct People {
     tabs: Vec<Choice>,
     search: String,
     rows: Vec<Row>,
+    /// Only for keys, and for a visitor who may read usage.
+    spending: Option<Spending>,
     /// Begins the URL of a confirmation.
     confirm: String,
     may_lock: bool,
     may_revoke: bool,
     pager: Pager,
+}
+
+/// What the keys of a page have spent in this month.
+struct Spending {
+    month: String,
+    /// One for each row.
+    amounts: Vec<String>,
+}
+
+impl Spending {
+    async fn read(console: &Console, keys: &[Row]) -> Option<Self> {
+        if keys.is_empty() || !console.surroundings.has("/console/spending") {
+            return None;
+        }
+        let month = Month::at(console.now_unix());
+        let request = SummarizeUsageRequest {
+            by: vec!["key".to_owned()],
+            month: month.value(),
+            first_names: keys.iter().map(|key| key.name.clone()).collect(),
+            ..Default::default()
+        };
+        let found = console.read(SUMMARIZE_USAGE, request).await?;
+        found.warnings.iter().for_each(|warning| console.warn(format!("Usage: {warning}.")));
+
+        let money = Dollars::fitting(found.rows.iter().map(|row| row.micro_dollars));
+        let amount = |key: &Row| match found.rows.iter().find(|row| row.names.first() == Some(&key.name)) {
+            Some(row) if row.unpriced_requests >= row.requests.max(1) => "No price".to_owned(),
+            row => money.text(row.map_or(0, |row| row.micro_dollars)),
+        };
+        Some(Self { month: month.short_name(), amounts: keys.iter().map(amount).collect() })
+    }
 }
 
 impl People {
@@ -145,9 +184,11 @@ pub struct Confirm<'a> {
 
 /// The tabs that the visitor may see, and the chosen one.
 async fn tabs(console: &Console) -> (Vec<&'static Tab>, &'static Tab) {
-    let (mut open, wanted) = (Vec::new(), console.parameter("tab"));
+    let is_of_keys = console.path == KEYS_PATH;
+    let wanted = if is_of_keys { "keys".to_owned() } else { console.parameter("tab") };
+    let mut open = Vec::new();
     for tab in &TABS {
-        if console.api.may(console.caller, tab.list).await {
+        if !is_of_keys && tab.kind != Kind::Credential && console.api.may(console.caller, tab.list).await {
             open.push(tab);
         }
     }
@@ -247,15 +288,18 @@ async fn list(console: &Console, open: &[&'static Tab], tab: &'static Tab) -> Ou
         link: url("/console/people", &[("tab", one.value), ("q", &search)]),
         is_current: one.value == tab.value,
     };
+    let is_of_keys = tab.kind == Kind::Credential;
     let page = People {
         tab,
         tabs: open.iter().map(choice).collect(),
+        spending: if is_of_keys { Spending::read(console, &rows).await } else { None },
         rows,
-        confirm: url("/console/people", &[("tab", tab.value), ("q", &search), ("page", &console.parameter("page"))]),
+        confirm: url(&console.path, &[("tab", tab.value), ("q", &search), ("page", &console.parameter("page"))]),
         may_lock,
         may_revoke,
         pager: Pager::of(console, meta),
         search,
     };
-    Ok(console.page("People and keys", &page))
+    // Adding up a month is too much work to repeat.
+    Ok(if is_of_keys { console.page_every(0, "Keys", &page) } else { console.page("Users and Groups", &page) })
 }

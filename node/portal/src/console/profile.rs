@@ -26,6 +26,7 @@ use super::{
     spending::{
         SUMMARIZE_USAGE, charts,
         columns::{self, MODEL},
+        ranking::Ranking,
     },
     text::State,
     url,
@@ -49,6 +50,8 @@ struct Profile {
     /// `None` where the visitor may not see it.
     history: Option<History>,
     limits: Option<Limits>,
+    /// Who has spent a team's money in this month, and the link to all of them.
+    spenders: Option<(Ranking, Link)>,
     lists: Vec<List>,
 }
 
@@ -212,7 +215,7 @@ impl Limits {
 }
 
 impl List {
-    /// Users, keys or Sessions as the page People and keys has them, where `search` finds the rest in this `tab`.
+    /// Users, keys or Sessions as their lists have them, where `search` finds the rest in this `tab`.
     fn of_rows(
         (title, tab, search): (&'static str, &str, &str),
         rows: impl Iterator<Item = Row>,
@@ -225,7 +228,10 @@ impl List {
             }
             _ => (Link::plain(&name), format!("{what}, used {when}"), Some(state)),
         };
-        let more = Link::new(&all(meta), "/console/people", &[("tab", tab), ("q", search)]);
+        let more = match tab {
+            "keys" => Link::new(&all(meta), "/console/keys", &[("q", search)]),
+            _ => Link::new(&all(meta), "/console/people", &[("tab", tab), ("q", search)]),
+        };
         let items: Vec<_> = rows.map(item).collect();
         Self { title, more: (!items.is_empty()).then_some(more), items }
     }

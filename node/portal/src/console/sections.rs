@@ -11,47 +11,95 @@ use super::{
 pub struct Section {
     pub path: &'static str,
     pub label: &'static str,
+    /// What the page of help says of it.
+    pub purpose: &'static str,
     /// The page is for those who may call any of these.
     pub methods: &'static [&'static str],
 }
 
 pub static ALL: &[Section] = &[
-    Section { path: "/console", label: "Overview", methods: &[GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path] },
-    Section { path: "/console/services", label: "Services", methods: &[api::LIST_SERVICE.path] },
-    Section { path: "/console/traffic", label: "Traffic", methods: &[api::READ_ACCESS_LOG.path] },
+    Section {
+        path: "/console",
+        label: "Overview",
+        purpose: "See what needs attention, this month's spending, and the traffic.",
+        methods: &[GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path],
+    },
+    Section {
+        path: "/console/services",
+        label: "Services",
+        purpose: "Publish an API or an MCP server, and choose who may use it.",
+        methods: &[api::LIST_SERVICE.path],
+    },
+    Section {
+        path: "/console/traffic",
+        label: "Traffic",
+        purpose: "Find a request by its caller, team, key or outcome, and open it.",
+        methods: &[api::READ_ACCESS_LOG.path],
+    },
     Section {
         path: "/console/tasks",
         label: "Tasks",
+        purpose: "Follow one run of an agent, or stop it.",
         // Every Session may call `ListTasks`, and has its own in the portal.
         methods: &[api::READ_ACCESS_LOG.path, api::LIST_SESSION.path],
     },
-    Section { path: "/console/why", label: "Why", methods: &[api::EXPLAIN_DECISION.path] },
+    Section {
+        path: "/console/why",
+        label: "Why",
+        purpose: "Paste a request's ID to see which rule decided it.",
+        methods: &[api::EXPLAIN_DECISION.path],
+    },
     Section {
         path: "/console/models",
         label: "Models",
+        purpose: "Add providers and models, and see which ones fail.",
         methods: &[
             "/octelium.control.v1.ControlService/SummarizeUsage",
             "/octelium.control.v1.ControlService/ListRateLimits",
             "/octelium.control.v1.ControlService/ListTargets",
         ],
     },
-    Section { path: "/console/spending", label: "Spending", methods: &[super::spending::SUMMARIZE_USAGE.path] },
+    Section {
+        path: "/console/spending",
+        label: "Spending",
+        purpose: "See who spent what, set budgets, and download a month as CSV.",
+        methods: &[super::spending::SUMMARIZE_USAGE.path],
+    },
     Section {
         path: "/console/people",
-        label: "People and keys",
-        methods: &[api::LIST_USER.path, api::LIST_SESSION.path, api::LIST_CREDENTIAL.path],
+        label: "Users and Groups",
+        purpose: "Invite or lock a person, end a Session, and set up single sign-on.",
+        methods: &[api::LIST_USER.path, api::LIST_SESSION.path, super::people::LIST_GROUP],
     },
-    Section { path: "/console/teams", label: "Teams", methods: &[super::profile::team::LIST_NAMESPACE.path] },
-    Section { path: "/console/access", label: "Access", methods: &[super::review::LIST_ACCESS.path] },
+    Section {
+        path: "/console/keys",
+        label: "Keys",
+        purpose: "Create, lock or revoke a key, and see what each has spent.",
+        methods: &[api::LIST_CREDENTIAL.path],
+    },
+    Section {
+        path: "/console/teams",
+        label: "Teams",
+        purpose: "See a team's members, models, budget and calls.",
+        methods: &[super::profile::team::LIST_NAMESPACE.path],
+    },
+    Section {
+        path: "/console/access",
+        label: "Access",
+        purpose: "Review who can reach what, and which rights go unused.",
+        methods: &[super::review::LIST_ACCESS.path],
+    },
     Section {
         path: "/console/notifications",
         label: "Notifications",
+        purpose: "See what needs attention, and have it sent to you.",
         // Every Session may call `ListEvents`, so these are for whoever has the Overview, or Notifiers.
         methods: &[super::notifications::LIST_NOTIFIER.path, GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path],
     },
     Section {
         path: "/console/resources",
         label: "Resources",
+        purpose: "Read or edit any resource, also as YAML.",
         methods: &[
             api::LIST_SERVICE.path,
             api::LIST_USER.path,
@@ -63,9 +111,15 @@ pub static ALL: &[Section] = &[
     Section {
         path: "/console/cluster",
         label: "Cluster",
+        purpose: "Check the nodes, their certificates and their limits.",
         methods: &[api::GET_CLUSTER.path, api::LIST_CERTIFICATES.path],
     },
-    Section { path: "/console/changes", label: "Changes", methods: &[api::LIST_REVISIONS.path] },
+    Section {
+        path: "/console/changes",
+        label: "Changes",
+        purpose: "See who changed what, and roll it back.",
+        methods: &[api::LIST_REVISIONS.path],
+    },
 ];
 
 /// One entry of the navigation.
@@ -84,6 +138,11 @@ pub static GROUPS: &[Group] = &[
         label: "AI",
         icon: "M11 5q1 7 8 8-7 1-8 8-1-7-8-8 7-1 8-8zM19 3v4M17 5h4",
         paths: &["/console/models", "/console/spending"],
+    },
+    Group {
+        label: "Keys",
+        icon: "M3.5 15.5a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0M11.2 12.3L20 3.5M16 7.5l3 3",
+        paths: &["/console/keys"],
     },
     Group {
         label: "People",

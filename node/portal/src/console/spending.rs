@@ -2,6 +2,7 @@
 
 pub mod charts;
 pub mod columns;
+pub mod ranking;
 
 use askama::Template;
 use octelium_api::{

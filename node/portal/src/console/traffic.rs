@@ -36,6 +36,7 @@ struct Query {
     id: String,
     service: String,
     user: String,
+    team: String,
     key: String,
     task: String,
     view: String,
@@ -82,7 +83,8 @@ impl Query {
         let [text, id, service, user, key, task, view] =
             ["q", "id", "service", "user", "key", "task", "view"].map(|name| console.parameter(name));
         let (id, service) = (records::pasted_id(&id), words::service(&service).to_owned());
-        Self { text, id, service, user, key, task, view, shared: Filters::read(|name| console.parameter(name)) }
+        let team = console.parameter("team");
+        Self { text, id, service, user, team, key, task, view, shared: Filters::read(|name| console.parameter(name)) }
     }
 
     fn is_filtered(&self) -> bool {
@@ -107,6 +109,7 @@ impl Query {
         filter.decision.clone_from(&self.id);
         filter.service.clone_from(&self.service);
         filter.user.clone_from(&self.user);
+        filter.team = self.team.to_lowercase();
         filter.key = self.key.to_lowercase();
         filter.task.clone_from(&self.task);
         filter.shadow = self.shared.outcome == "shadow";

@@ -26,13 +26,13 @@ use crate::{
 
 const FORMULA: &str = "=1+1,<i>x";
 
-async fn browser_of(gateway: &Gateway, api: &Api) -> Browser {
+pub(super) async fn browser_of(gateway: &Gateway, api: &Api) -> Browser {
     let process = gateway.nodes[0].process();
     open(api, &[process.https], &process.ca_file()).await
 }
 
 /// The rows of the page's tables, as their texts between single spaces.
-fn rows(page: &Page) -> Vec<String> {
+pub(super) fn rows(page: &Page) -> Vec<String> {
     let plain = |row: &str| {
         let texts = row.split("</tr>").next().unwrap().split('<').filter_map(|tag| Some(tag.split_once('>')?.1));
         texts.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ")
@@ -41,14 +41,14 @@ fn rows(page: &Page) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_shows(page: &Page, shown: &[&str], hidden: &[&str]) {
+pub(super) fn assert_shows(page: &Page, shown: &[&str], hidden: &[&str]) {
     let text = page.text();
     assert!(page.status == 200 && !text.contains("note warn"), "{text}");
     shown.iter().for_each(|part| assert!(text.contains(part), "no `{part}` in {text}"));
     hidden.iter().chain(&["<i>x"]).for_each(|part| assert!(!text.contains(part), "`{part}` in {text}"));
 }
 
-fn monthly(name: &str, subject: Value, total: &str) -> Value {
+pub(super) fn monthly(name: &str, subject: Value, total: &str) -> Value {
     resource("Budget", name, json!({ "every": "MONTH", "for": subject, "total": total, "warnAt": [50] }))
 }
 

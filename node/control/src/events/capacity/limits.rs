@@ -41,13 +41,16 @@ pub(super) fn all(inner: &Inner) -> Vec<Capacity> {
         count("People of one directory", of_pool(scim::occupancy(state)), DELETE),
         count("Open tasks", of_pool(tasks::occupancy(state)), DELETE),
         bytes("Approvals", of_pool(approvals::occupancy(state)), "Decide those that wait, or shorten their life."),
-        count("Usage rows", usage, more_rows),
+        Capacity { note: "sums by caller and model".to_owned(), ..count("Usage rows", usage, more_rows) },
         count("Usage rows of end users", usage_of_end_users, more_rows),
         count("End users of one application", of_pool(end_user_accounts()), MORE_MEMORY),
         count("Accounts of plugins and end users", accounts, FEWER_KEYS),
         count("Counters of strict limits", counters, FEWER_KEYS),
         bytes("Records of files and batches", stored::capacity(state), DELETE),
-        count("Last uses", inner.last_uses.capacity(), MORE_MEMORY),
+        Capacity {
+            note: "when each caller last used each right".to_owned(),
+            ..count("Last uses", inner.last_uses.capacity(), MORE_MEMORY)
+        },
     ]);
     all.extend(
         statistics.map(|rows| count("Services in statistics", rows, "Give all nodes more memory, up to 2 GiB.")),

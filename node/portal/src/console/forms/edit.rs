@@ -36,7 +36,7 @@ pub fn link(kind: Kind, name: &str) -> String {
 }
 
 /// The page that shows a resource.
-pub(super) fn home(stored: &Object) -> String {
+pub(crate) fn home(stored: &Object) -> String {
     let path = match Noun::of(stored).map_or("", |noun| noun.name) {
         "service" => "/console/services",
         "user" => "/console/person",

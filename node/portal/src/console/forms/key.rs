@@ -190,10 +190,7 @@ fn shown(name: &str, token: String) -> Done {
     let hint = "You won't see it again. Give it to an SDK as its API key, or send it in the header `Authorization: Bearer KEY`.";
     Done {
         product: Product::new("Copy the key now", token, hint),
-        next: vec![
-            ("Show this key", url("/console/key", &[("name", name)])),
-            ("All keys", "/console/people?tab=keys".to_owned()),
-        ],
+        next: vec![("Show this key", url("/console/key", &[("name", name)])), ("All keys", "/console/keys".to_owned())],
         ..Done::default()
     }
 }

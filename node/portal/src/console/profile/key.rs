@@ -44,8 +44,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         buttons
             .insert(0, (update, Link::new("Edit", "/console/people/edit", &[("kind", "Credential"), ("name", &name)])));
         if !metadata.is_system && console.may(api::DELETE_CREDENTIAL).await {
-            let revoke =
-                Link::new("Revoke", "/console/people", &[("tab", "keys"), ("action", "revoke"), ("name", &name)]);
+            let revoke = Link::new("Revoke", "/console/keys", &[("action", "revoke"), ("name", &name)]);
             buttons.push((("delete", Kind::Credential, name.as_str()), revoke));
         }
         profile.offer(console, buttons).await;

@@ -9,9 +9,13 @@ use octelium_api::{
     },
     core::{
         ListCredentialOptions, ListNamespaceOptions, ListServiceOptions, ListUserOptions, Namespace, NamespaceList,
-        namespace::spec::{Team, team::Members},
+        namespace::spec::{
+            Team,
+            team::{Members, SharedService},
+        },
     },
     meta::ObjectReference,
+    selector::{self, Selects},
 };
 use tonic::Code;
 
@@ -23,12 +27,12 @@ use crate::{
         lists::{self, Pager, Search},
         models::budgets::{self, Budget, LIST_RATE_LIMITS},
         people::{Confirm, rows::Row},
-        spending::SUMMARIZE_USAGE,
+        spending::{SUMMARIZE_USAGE, columns::USER, ranking::Ranking},
         text::{State, cut, state},
         url,
     },
     month::Month,
-    words::Dollars,
+    words::{self, Dollars},
 };
 
 pub const LIST_NAMESPACE: Method<ListNamespaceOptions, NamespaceList> =
@@ -158,8 +162,10 @@ pub(crate) async fn act(console: &Console) -> Outcome {
 
 async fn page(console: &Console) -> Outcome {
     let (name, namespace, mut profile) = super::open(console, Kind::Namespace, "team").await?;
-    profile.link(console, "Recent calls", "/console/traffic", &[("q", &format!(".{name}\""))]);
+    profile.spenders = Box::pin(spenders(console, &name)).await;
     if let Some(Object::Namespace(namespace)) = namespace {
+        profile.link(console, "Recent calls", "/console/traffic", &[("team", &name)]);
+        profile.link(console, "Failed calls", "/console/traffic", &[("team", &name), ("outcome", "failed")]);
         let no_team = || Failure::new(Code::NotFound, format!("the Namespace `{name}` belongs to no team"));
         let team = settings(&namespace).ok_or_else(no_team)?;
         let description = namespace.metadata.as_ref().map_or("", |metadata| &metadata.description);
@@ -169,7 +175,7 @@ async fn page(console: &Console) -> Outcome {
         profile.fact("Viewers", members(team.viewers.as_ref()));
         let joined = namespace.status.iter().flat_map(|status| &status.joined_users).take(JOINED_SHOWN);
         profile.fact("Members", members(team.members.as_ref()).chain(joined.map(|user| Link::plain(user))));
-        profile.fact("May call", team.shared_services.iter().map(|service| Link::plain(&service.name)));
+        profile.fact("May call", team.shared_services.iter().map(|share| Link::plain(&share_in_words(share))));
         profile.fact("May reach", team.upstreams.iter().map(|upstream| Link::plain(upstream)));
 
         let new = format!("any.{name}");
@@ -206,6 +212,35 @@ async fn page(console: &Console) -> Outcome {
         profile.lists = lists;
     }
     Ok(console.page_every(0, &name, &profile))
+}
+
+/// A member's own page is about all their work, so a name leads to what they did for the team.
+async fn spenders(console: &Console, team: &str) -> Option<(Ranking, Link)> {
+    let link = |user: &str| match console.surroundings.has("/console/traffic") {
+        true => url("/console/traffic", &[("team", team), ("user", user)]),
+        false => url("/console/spending", &[("team", team), ("user", user), ("by", "model")]),
+    };
+    // The page's history has just asked the nodes for their latest usage.
+    let request = SummarizeUsageRequest {
+        team: team.to_owned(),
+        limit: super::ITEMS_MAX,
+        skip_latest: true,
+        ..Default::default()
+    };
+    let ranking = Ranking::read(console, USER, request, &link).await?;
+    Some((ranking, Link::new("Everybody", "/console/spending", &[("team", team), ("by", "user")])))
+}
+
+/// Like `ai (only the models fast, smart)`.
+fn share_in_words(share: &SharedService) -> String {
+    let in_words = |(list, names): (selector::List, &[String])| {
+        format!("{} {}", if names.len() == 1 { list.noun() } else { list.field() }, names.join(", "))
+    };
+    let service = words::service(&share.name);
+    match Vec::from_iter(share.lists().map(in_words)).join("; ").as_str() {
+        "" => service.to_owned(),
+        lists => format!("{service} (only the {})", cut(lists, 1000)),
+    }
 }
 
 fn name_of(namespace: &Namespace) -> &str {

@@ -34,6 +34,8 @@ const fn column(value: &'static str, [heading, by, nameless]: [&'static str; 3],
     Column { value, heading, by, nameless, leads_to }
 }
 
+pub const USER: Column =
+    column("user", ["Person or program", "By person", "Anonymous"], Target::Page("/console/person"));
 pub const MODEL: Column = column("model", ["Model", "By model", "No model"], Target::Report("user"));
 pub const PROVIDER: Column = column("provider", ["Provider", "By provider", "Not recorded"], Target::Report("model"));
 pub const SERVICE: Column = column("service", ["Service", "By Service", "No Service"], Target::Report("model"));
@@ -41,7 +43,7 @@ pub const SERVICE: Column = column("service", ["Service", "By Service", "No Serv
 /// A request has one name in each, so their rows add up. Groups overlap, and payers stand for them.
 pub const ALL: [Column; 9] = [
     column("payer", ["Payer", "By payer", "No payer"], Target::Report("user")),
-    column("user", ["Person or program", "By person", "Anonymous"], Target::Page("/console/person")),
+    USER,
     column("key", ["Key", "By key", "No key"], Target::Page("/console/key")),
     column("end-user", ["End user", "By end user", "No end user"], Target::Report("model")),
     PROVIDER,
@@ -65,12 +67,16 @@ impl Column {
     /// Where a name leads from the page Spending. Empty if nowhere.
     pub fn link(self, console: &Console, name: &str) -> String {
         let link = match self.leads_to {
-            _ if name.is_empty() || name == OTHER => return String::new(),
             Target::Page(path) => url(path, &[("name", name)]),
             Target::Report(by) => console.link(&[(self.value, name), ("by", by), ("q", ""), ("page", "")]),
         };
-        if link.len() <= QUERY_BYTES_MAX { link } else { String::new() }
+        checked_link(name, link)
     }
+}
+
+/// The link, or an empty one if the name stands for nothing in particular, or is too long for a URL.
+pub fn checked_link(name: &str, link: String) -> String {
+    if name.is_empty() || name == OTHER || link.len() > QUERY_BYTES_MAX { String::new() } else { link }
 }
 
 /// A request for the usage that has these names in these columns.
