@@ -121,6 +121,8 @@ octeliumctl get keys
 octeliumctl get budget developers
 # The Services that you may use
 octeliumctl get services --mine
+# What you have left
+octeliumctl get budgets --mine
 octeliumctl describe service orders
 octeliumctl describe user/ann budget/developers
 octeliumctl get teams
@@ -128,6 +130,7 @@ octeliumctl describe team payments
 octeliumctl get members --group developers
 octeliumctl describe members --team payments
 octeliumctl get models
+octeliumctl get models --mine
 octeliumctl describe model fast
 octeliumctl get providers
 octeliumctl describe provider openai

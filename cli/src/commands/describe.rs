@@ -11,7 +11,7 @@ use octelium_api::{
     name, settings,
 };
 
-use super::get::{form::Form, members, noun::Noun};
+use super::get::{form::Form, members, mine, noun::Noun};
 use crate::{
     columns::{self, Site},
     exit::Failures,
@@ -36,6 +36,9 @@ pub struct Arguments {
     noun: Option<Noun>,
     #[command(flatten)]
     words: Words,
+    /// Describe your own view: what is left of your Budgets, or the Services that you may use
+    #[arg(long)]
+    mine: bool,
     #[command(flatten)]
     view: View,
 }
@@ -56,10 +59,21 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         return noun.print(cluster, Verb::Describe).await;
     }
     let targets = arguments.words.targets()?;
+    match mine::Query::of(&arguments.words, &targets, Verb::Describe, &arguments.view) {
+        Some(query) => {
+            let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;
+            query.answer(cluster, arguments.mine, resources).await
+        }
+        None if arguments.mine => Err(mine::misuse()),
+        None => Box::pin(resources(cluster, arguments, &targets)).await,
+    }
+}
+
+async fn resources(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<()> {
     let mut failures = Failures::default();
     let mut objects = Vec::new();
     for kind in targets.kinds() {
-        match &targets {
+        match targets {
             Targets::Named(ids) if ids.len() == 1 => objects.push(names::find(cluster, kind, &ids[0].1).await?),
             Targets::Named(ids) => objects.extend(names::find_all(cluster, kind, ids, &mut failures).await?),
             Targets::Kinds(_) => {
@@ -77,7 +91,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         let form = Form { out: Some(out), headers: !arguments.view.no_headers, site: &site };
         let of_kind = |kind| (kind, Page::of(objects.iter().filter(|object| object.kind() == kind).cloned().collect()));
         let lists: Vec<_> = targets.kinds().into_iter().map(of_kind).collect();
-        output::result(&match &targets {
+        output::result(&match targets {
             Targets::Named(ids) if ids.len() == 1 => form.one(&objects[0])?,
             _ => form.lists(&lists, lists.len() > 1)?,
         })?;

@@ -4,7 +4,7 @@ mod certificate;
 mod event;
 pub mod form;
 pub mod members;
-mod mine;
+pub mod mine;
 mod model;
 pub mod noun;
 mod team;
@@ -29,7 +29,7 @@ use crate::{
     exit::{self, Exit, Failures},
     keys,
     kinds::Page,
-    listing::{self, Out, Verb},
+    listing::{self, Out, Verb, View},
     names, output, pages,
     selector::Selector,
     session::Cluster,
@@ -72,7 +72,7 @@ pub struct Arguments {
     /// List only the Sessions, Credentials, Devices or Authenticators of this User
     #[arg(long)]
     user: Option<String>,
-    /// List the Services that you may use. This needs no administrator's rights
+    /// Print your own view: what is left of your Budgets, or the Services that you may use
     #[arg(long, conflicts_with_all = ["page", "selector", "user", "watch"])]
     mine: bool,
     /// Filter by labels: key=value, key!=value, key or !key, separated by commas
@@ -125,17 +125,27 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     if let Some(noun) = &arguments.noun {
         return noun.print(cluster, Verb::Get).await;
     }
-    if arguments.mine {
-        return mine::run(cluster, arguments, &arguments.targets()?).await;
-    }
     let targets = arguments.targets()?;
+    let view = View { out: arguments.out.clone(), no_headers: arguments.no_headers };
+    let is_plain = arguments.page.is_none() && arguments.selector.is_none() && !arguments.watch;
+    match mine::Query::of(&arguments.words, &targets, Verb::Get, &view).filter(|_| is_plain) {
+        Some(query) => {
+            let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;
+            mine::Query { options: list_options(arguments), ..query }.answer(cluster, arguments.mine, resources).await
+        }
+        None if arguments.mine => Err(mine::misuse()),
+        None => Box::pin(resources(cluster, arguments, &targets)).await,
+    }
+}
+
+async fn resources(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<()> {
     let kinds = targets.kinds();
     let site = Site::of(cluster, &kinds).await?;
     let form = Form { out: arguments.out.as_ref(), headers: !arguments.no_headers, site: &site };
     if arguments.watch {
-        return watch::run(cluster, arguments, &targets, &form).await;
+        return watch::run(cluster, arguments, targets, &form).await;
     }
-    if let Targets::Named(ids) = &targets
+    if let Targets::Named(ids) = targets
         && let [(kind, name)] = ids.as_slice()
     {
         return Ok(output::result(&form.one(&names::find(cluster, *kind, name).await?)?)?);
@@ -143,7 +153,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     let mut failures = Failures::default();
     let mut lists = Vec::new();
     for kind in kinds.iter().copied() {
-        let page = match &targets {
+        let page = match targets {
             Targets::Named(ids) => Page::of(names::find_all(cluster, kind, ids, &mut failures).await?),
             Targets::Kinds(_) => match list(cluster, arguments, kind).await {
                 Err(error) if kinds.len() > 1 && pages::skips(kind, &error) => continue,
@@ -168,11 +178,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 async fn list(cluster: &mut Cluster, arguments: &Arguments, kind: Kind) -> anyhow::Result<Page> {
     let parent = if kind == Kind::Service { &arguments.words.namespace.name } else { &arguments.user };
     let reference = parent.clone().map(|name| ObjectReference { name, ..Default::default() });
-    let common = CommonListOptions {
-        items_per_page: arguments.items_per_page,
-        order_by: order(arguments),
-        ..Default::default()
-    };
+    let common = list_options(arguments);
     let means_keys = arguments.words.means_keys();
     if let Some(page) = arguments.page {
         if means_keys {
@@ -187,6 +193,10 @@ async fn list(cluster: &mut Cluster, arguments: &Arguments, kind: Kind) -> anyho
         all.meta.total_count = u32::try_from(all.items.len())?;
     }
     Ok(all)
+}
+
+fn list_options(arguments: &Arguments) -> CommonListOptions {
+    CommonListOptions { items_per_page: arguments.items_per_page, order_by: order(arguments), ..Default::default() }
 }
 
 fn order(arguments: &Arguments) -> Option<OrderBy> {

@@ -175,7 +175,7 @@ fn wrong_arguments_exit_with_two() {
         &["login", "--web"],
         &["login", "--device"],
         &["login", "--web", "--device"],
-        &["get", "svc", "api", "--mine"],
+        &["get", "svc,budget", "--mine"],
         &["update", "user", "ann"],
         &["login"],
         &["--domain", "not a domain", "get", "svc"],

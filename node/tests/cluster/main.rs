@@ -101,6 +101,7 @@ mod llm {
     mod jobs;
     mod manifests;
     mod nodes;
+    mod own_balances;
     mod owned {
         mod keys;
     }

@@ -1,77 +1,186 @@
-//! `get service --mine`: the Services that the caller may use. It needs no right to the resource API.
+//! The caller's own view of Budgets, models and Services, for `get` and `describe`. It needs no right to the resources.
+//!
+//! `--mine` asks for it. Without the flag, it is the answer for a caller who may not read the resources, and follows the table of one
+//! who may read only some.
+
+mod balances;
+mod models;
+mod services;
 
 use octelium_api::{
-    Kind, manifest,
+    Kind,
+    control::{
+        ListPermissionsRequest, ListPermissionsResponse, list_permissions_request::Question,
+        list_permissions_response::OwnView, permission::Answer,
+    },
     meta::CommonListOptions,
-    user::{ListServiceOptions, Service, service::spec::Type},
 };
-use serde_json::{Value, json};
+use tonic::{Code, Response};
 
-use super::{Arguments, order};
-use crate::{UsageError, columns::Site, listing::Out, output, pages, session::Cluster, table, targets::Targets};
+use crate::{
+    UsageError,
+    exit::{self, Exit},
+    listing::{Listing, Out, Verb, View},
+    output, pages,
+    session::Cluster,
+    targets::{Targets, Words},
+};
 
-const COLUMNS: [&str; 5] = ["Name", "Mode", "Access", "URL", "Description"];
-
-/// Prints them.
-///
-/// # Errors
-/// If other resources than all Services are named, or the server refuses.
-pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, targets: &Targets) -> anyhow::Result<()> {
-    if *targets != Targets::Kinds(vec![Kind::Service]) {
-        return Err(UsageError("--mine lists Services: write `get service --mine`".into()).into());
-    }
-    let all = list(cluster, arguments).await?;
-    let site = Site::from(cluster.settings());
-    let rows = || all.iter().map(|service| row(service, &site)).collect::<Vec<_>>();
-    let document =
-        || json!({ "kind": "ServiceList", "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
-    Ok(output::result(&match &arguments.out {
-        Some(Out::Document(format)) => output::document(&document(), *format)?,
-        Some(Out::Path(template)) => output::any(&template.render(&document())).into_owned(),
-        Some(Out::Name) => all.iter().map(|service| format!("{}\n", output::plain(name(service)))).collect(),
-        None | Some(Out::Wide) if arguments.no_headers => table::Layout::default().lines(&rows()).concat(),
-        None | Some(Out::Wide) if all.is_empty() => "no Service found\n".to_owned(),
-        None | Some(Out::Wide) => table::text(&COLUMNS, rows()),
-    })?)
+/// What has an own view.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Noun {
+    Budgets,
+    Models,
+    Services,
 }
 
-async fn list(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Vec<Service>> {
-    let (mut all, mut state) = (Vec::new(), 0);
-    for page in 0..=pages::PAGE_MAX {
-        let (items_per_page, order_by) = (arguments.items_per_page, order(arguments));
-        let options = ListServiceOptions {
-            common: Some(CommonListOptions { page, items_per_page, order_by, state, ..Default::default() }),
-            namespace: arguments.words.namespace.name.clone().unwrap_or_default(),
-            ..Default::default()
+/// A command that an own view could answer.
+pub struct Query<'a> {
+    pub noun: Noun,
+    /// Only those with these names.
+    pub names: Vec<String>,
+    /// The Namespace of Services, or the Service of models.
+    pub parent: Option<&'a str>,
+    /// The order and the size of pages, for Services.
+    pub options: CommonListOptions,
+    pub verb: Verb,
+    pub view: &'a View,
+}
+
+/// What an own view prints.
+struct Output {
+    listing: Listing<'static>,
+    /// Sentences for a person, about the rows.
+    notes: Vec<String>,
+}
+
+/// Which of the two answers a caller gets without `--mine`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Choice {
+    Resources,
+    Own,
+    /// The resources that it may read, and then its own view.
+    Both,
+    /// Its own view, if it can't read what it has named.
+    ResourcesOrOwn,
+}
+
+/// The error for `--mine` with anything that has no own view.
+pub fn misuse() -> anyhow::Error {
+    UsageError("--mine takes one of budgets, keys, models and services, as in `get services --mine`".into()).into()
+}
+
+impl<'a> Query<'a> {
+    /// `None` unless the targets are only Budgets, or only Services.
+    pub fn of(words: &'a Words, targets: &Targets, verb: Verb, view: &'a View) -> Option<Self> {
+        let noun = match targets.kinds().as_slice() {
+            [Kind::Budget] => Noun::Budgets,
+            [Kind::Service] => Noun::Services,
+            _ => return None,
         };
-        let listed = cluster.user(async |user| user.list_service(options.clone()).await).await?;
-        let meta = listed.list_response_meta.unwrap_or_default();
-        all.extend(listed.items);
-        state = meta.state;
-        if !meta.has_more {
-            break;
+        let names = match targets {
+            Targets::Kinds(_) => Vec::new(),
+            Targets::Named(ids) => ids.iter().map(|(_, name)| name.clone()).collect(),
+        };
+        let parent = words.namespace.name.as_deref().filter(|_| names.is_empty());
+        Some(Self { noun, names, parent, options: CommonListOptions::default(), verb, view })
+    }
+
+    /// Prints what suits the caller. `resources` prints those, and `is_mine` is the flag.
+    ///
+    /// # Errors
+    /// If something that is named doesn't exist, or the server refuses.
+    pub async fn answer(
+        &self,
+        cluster: &mut Cluster,
+        is_mine: bool,
+        resources: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let choice = if is_mine { Choice::Own } else { Box::pin(self.choose(cluster)).await? };
+        if choice == Choice::Own {
+            return self.print(Box::pin(self.fetch(cluster)).await?, "");
+        }
+
+        match (choice, Box::pin(resources(cluster)).await) {
+            (Choice::ResourcesOrOwn, Err(error)) if matches!(exit::of(&error), Exit::Denied | Exit::NotFound) => {
+                self.print(Box::pin(self.fetch(cluster)).await.map_err(|_| error)?, "")
+            }
+            (Choice::Both, Ok(())) => match Box::pin(self.fetch(cluster)).await {
+                Ok(own) if own.listing.rows.is_empty() => Ok(()),
+                Ok(own) => self.print(own, "\nYours:\n"),
+                Err(error) => {
+                    output::warning(&format!("your own are left out: {error:#}"));
+                    Ok(())
+                }
+            },
+            (_, printed) => printed,
         }
     }
-    Ok(all)
+
+    /// It asks instead of trying, since each denial is a record for administrators and the caller to wonder about.
+    async fn choose(&self, cluster: &mut Cluster) -> anyhow::Result<Choice> {
+        let kind = if self.noun == Noun::Budgets { Kind::Budget } else { Kind::Service };
+        let rights = permissions(cluster, kind).await?;
+        let has_own_view = match rights.own_view() {
+            OwnView::User => true,
+            OwnView::Key => self.noun == Noun::Budgets,
+            OwnView::None => false,
+        };
+        let ([list, get], true) = (rights.permissions.as_slice(), has_own_view) else { return Ok(Choice::Resources) };
+
+        let names_any = !self.names.is_empty() || self.noun == Noun::Models && self.parent.is_some();
+        Ok(match (list.answer(), get.answer()) {
+            (Answer::Yes, _) => Choice::Resources,
+            (Answer::No, Answer::No) => Choice::Own,
+            // Of several resources, some may have been printed before one is refused.
+            _ if self.names.len() > 1 && self.noun != Noun::Models => Choice::Resources,
+            _ if names_any => Choice::ResourcesOrOwn,
+            (Answer::No, _) => Choice::Own,
+            _ if !self.view.is_for_person() => Choice::Resources,
+            _ => {
+                let first = CommonListOptions { items_per_page: 1, ..CommonListOptions::default() };
+                let is_empty = pages::fetch(cluster, kind, first, None).await?.items.is_empty();
+                if is_empty { Choice::Own } else { Choice::Both }
+            }
+        })
+    }
+
+    async fn fetch(&self, cluster: &mut Cluster) -> anyhow::Result<Output> {
+        match self.noun {
+            Noun::Budgets => balances::fetch(cluster, self).await,
+            Noun::Models => models::fetch(cluster, self).await,
+            Noun::Services => services::fetch(cluster, self).await,
+        }
+    }
+
+    fn print(&self, Output { listing, notes }: Output, heading: &str) -> anyhow::Result<()> {
+        output::result(&[heading, &self.view.text(self.verb, listing)?].concat())?;
+        if self.view.is_for_person() {
+            notes.iter().for_each(|note| output::note(note));
+        }
+        Ok(())
+    }
+
+    /// Whether the rows have their additional columns.
+    fn is_detailed(&self) -> bool {
+        self.verb == Verb::Describe || matches!(self.view.out, Some(Out::Wide))
+    }
 }
 
-fn name(service: &Service) -> &str {
-    service.metadata.as_ref().map_or("", |metadata| &metadata.name)
+/// Whether the caller may list and get resources of this kind. It is empty if the server doesn't say, so that the command then
+/// works or fails by itself.
+async fn permissions(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<ListPermissionsResponse> {
+    let question = |verb: &str| Question { verb: verb.to_owned(), kind: kind.name().to_owned(), name: String::new() };
+    let questions = vec![question("list"), question("get")];
+    let request = ListPermissionsRequest { questions, skip_latest: true, ..Default::default() };
+    let asking = cluster.control(async |control| match control.list_permissions(request.clone()).await {
+        Err(status) if status.code() != Code::Unauthenticated => Ok(Response::new(ListPermissionsResponse::default())),
+        answer => answer,
+    });
+    asking.await
 }
 
-fn row(service: &Service, site: &Site) -> Vec<String> {
-    let (name, spec) = (name(service), service.spec.unwrap_or_default());
-    let metadata = service.metadata.clone().unwrap_or_default();
-    let hosts = match service.status.as_ref().map_or(&[][..], |status| &status.egress) {
-        [] => String::new(),
-        [first, second, more @ ..] if !more.is_empty() => format!(",{first},{second} and {} more", more.len()),
-        few => format!(",{}", few.join(",")),
-    };
-    vec![
-        name.strip_suffix(".default").unwrap_or(name).to_owned(),
-        if spec.r#type() == Type::Unset { "" } else { spec.r#type().as_str_name() }.to_owned(),
-        if spec.is_public { "login" } else { "private" }.to_owned(),
-        site.url(name, spec.is_public) + &hosts,
-        if metadata.description.is_empty() { metadata.display_name } else { metadata.description },
-    ]
+/// A Service's name without the default Namespace.
+fn short(service: &str) -> &str {
+    service.strip_suffix(".default").unwrap_or(service)
 }

@@ -17,6 +17,7 @@ use octelium_api::{
 };
 use serde_json::{Value, json};
 
+use super::mine::{Noun, Query};
 use crate::{
     kinds,
     listing::{self, Listing, Row, Verb, View},
@@ -38,6 +39,16 @@ pub struct Arguments {
     view: View,
 }
 
+/// Which models, and in whose view.
+#[derive(Debug, clap::Args)]
+pub struct Models {
+    #[command(flatten)]
+    which: Arguments,
+    /// Print the models that you may call, with their prices
+    #[arg(long)]
+    mine: bool,
+}
+
 /// A model or a provider.
 struct Part {
     name: String,
@@ -50,7 +61,19 @@ struct Part {
 ///
 /// # Errors
 /// If there is no such model or Service, or the server refuses.
-pub(crate) async fn models(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+pub(crate) async fn models(cluster: &mut Cluster, Models { which, mine }: &Models, verb: Verb) -> anyhow::Result<()> {
+    let query = Query {
+        noun: Noun::Models,
+        names: which.names.clone(),
+        parent: which.service.as_deref(),
+        options: CommonListOptions::default(),
+        verb,
+        view: &which.view,
+    };
+    query.answer(cluster, *mine, async |cluster: &mut Cluster| with_targets(cluster, which, verb).await).await
+}
+
+async fn with_targets(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
     let request = ListTargetsRequest { service: arguments.service.clone().unwrap_or_default() };
     // Reading a Service needs no right to see its targets' states.
     let states = cluster.control(async |control| control.list_targets(request.clone()).await).await;

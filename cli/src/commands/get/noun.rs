@@ -23,9 +23,9 @@ pub enum Noun {
     /// The teams that have invited you
     #[command(alias = "invitation")]
     Invitations(join::Get),
-    /// The models that callers can ask for, and their targets
+    /// The models that callers can ask for, with their targets or prices
     #[command(alias = "model")]
-    Models(model::Arguments),
+    Models(model::Models),
     /// The accounts and servers that offer models
     #[command(alias = "provider")]
     Providers(model::Arguments),

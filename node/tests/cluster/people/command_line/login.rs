@@ -82,7 +82,7 @@ async fn a_person_logs_in_with_the_browser_and_calls_what_is_theirs() {
     says(&terminal.run("octeliumctl whoami").await, 0, &["alice (HUMAN)", "(CLIENT)"]);
     says(&root.run(&["get", "session", "--user", "alice"]).await, 0, &["PROVIDER AAL", "company AAL1"]);
 
-    assert_eq!(terminal.run("octeliumctl get service").await.code, 5);
+    assert_eq!(terminal.run("octeliumctl get service -o name").await.ok(), "wiki.default\n");
     says(&terminal.run("octeliumctl get service --mine").await, 0, &["wiki WEB login https://wiki.octelium.test"]);
     office.cluster.api.apply(&[web("blog", &office.upstream, json!({}))]).await;
     let names = terminal.run("octeliumctl get svc --mine -o name --items-per-page 1 --order-by-name").await.ok();
