@@ -3,6 +3,8 @@
 //!
 //! Workers come here when they compile a Session, so no lock is held while a policy compiles.
 
+pub mod roles;
+
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
@@ -292,6 +294,9 @@ impl PolicyCache {
     }
 
     fn named(&self, state: &State, name: &str, team: Option<&str>, role: Role) -> Arc<Policy> {
+        if let Some(policy) = roles::policy(name).filter(|_| role == Role::Written) {
+            return policy;
+        }
         let Some(stored) = state.by_name(Kind::Policy, name) else {
             tracing::error!(policy = name, "a Policy that is attached does not exist: access is denied");
             return Self::deny("an attached Policy is missing");

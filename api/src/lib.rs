@@ -47,6 +47,7 @@ pub mod require;
 pub mod response_text;
 pub mod review;
 pub mod revision;
+pub mod role;
 pub mod route;
 pub mod scope;
 pub mod selector;

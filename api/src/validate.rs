@@ -93,6 +93,7 @@ pub fn check(object: &Object, now: SystemTime) -> Vec<Violation> {
         report.add("spec", "missing: write `spec: {}` for an empty one");
     }
     values::check(object, &mut report);
+    access::roles(object, &mut report);
     match object {
         Object::Namespace(namespace) => {
             if name::is_reserved_namespace(object.name()) {

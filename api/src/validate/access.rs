@@ -4,6 +4,7 @@ use prost::Message;
 
 use super::{Report, require, values};
 use crate::{
+    Kind, Object,
     core::{
         Condition, InlinePolicy,
         condition::{Type, opa},
@@ -13,6 +14,7 @@ use crate::{
         },
     },
     name,
+    role::Role,
     selector::Selects,
 };
 
@@ -24,11 +26,24 @@ const CONDITION_DEPTH_MAX: usize = 16;
 pub(super) const EXPRESSION_BYTES_MAX: usize = 10_000;
 pub(super) const OPA_BYTES_MAX: usize = 20_000;
 
+/// A role is for people and programs, wherever they log in. On a key or a Service, it would be overlooked.
+pub(super) fn roles(object: &Object, report: &mut Report) {
+    if matches!(object.kind(), Kind::User | Kind::Group) && name::suffix(object.name()).is_none() {
+        return;
+    }
+    for (index, policy) in object.attached_policies().iter().enumerate() {
+        if Role::compiled_in(policy).is_some() {
+            let path = format!("spec.authorization.policies[{index}]");
+            report.add(&path, "only a Group, or a User outside teams, can have a role");
+        }
+    }
+}
+
 /// Policies by name and inline.
 pub(super) fn authorization(path: &str, policies: &[String], inline: &[InlinePolicy], report: &mut Report) {
     if report.count(&format!("{path}.policies"), policies.len(), LIST_MAX) {
         for (index, policy) in policies.iter().enumerate() {
-            if !name::is_policy(policy) {
+            if !name::is_policy(policy) && Role::compiled_in(policy).is_none() {
                 report.add(
                     &format!("{path}.policies[{index}]"),
                     "not a Policy's name: up to six names separated by dots",

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
-use crate::{Kind, Object, name, team};
+use crate::{Kind, Object, name, role::Role, team};
 
 const PACKAGE: &str = "octelium.api.main.core.v1.";
 
@@ -102,6 +102,7 @@ fn walk(path: &str, message: &DynamicMessage, wanted: fn(OnDelete) -> bool, list
             };
             match (item, class) {
                 (Value::Message(inner), _) => walk(&path(), inner, wanted, list),
+                (Value::String(name), Some(TextClass::Name(Kind::Policy, _))) if Role::compiled_in(name).is_some() => {}
                 (Value::String(name), Some(TextClass::Name(kind, on_delete)))
                     if !name.is_empty() && wanted(on_delete) =>
                 {

@@ -8,7 +8,7 @@ use std::{cell::LazyCell, collections::HashSet, sync::Arc};
 use octelium_actors::{
     access::{self, AccessDecision, Reason},
     context_of, login,
-    policies::PolicyCache,
+    policies::{PolicyCache, roles},
     router::{Route, table},
     sessions::{
         self, SessionEntry,
@@ -258,6 +258,7 @@ impl ApiAccess {
 
 pub(crate) fn of_rule(rule: &RuleId) -> String {
     let name = match rule.name.as_str() {
+        _ if roles::of_origin(&rule.origin).is_some() => return of_policy(&rule.origin),
         _ if matches!(rule.origin.source(), Source::Allow { .. } | Source::Grants) => {
             format!("`{}`", rule.origin.inline_name())
         }
@@ -279,6 +280,7 @@ pub(crate) fn of_policy(origin: &Origin) -> String {
             let name = if name.is_empty() { String::new() } else { format!(" `{name}`") };
             format!("the inline policy{name} of {} `{}`", owner.kind, owner.name)
         }
+        _ if let Some(role) = roles::of_origin(origin) => format!("the role `{}`", role.name()),
         Origin::BuiltIn(reason) => format!("the cluster itself ({reason})"),
     }
 }

@@ -3,6 +3,7 @@
 //! Documents of one change may refer to each other in any order, so they all enter the plan before any is validated.
 
 mod actor;
+mod administrators;
 mod allow;
 mod archive;
 mod attribution;

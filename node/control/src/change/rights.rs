@@ -7,11 +7,13 @@ pub(crate) mod accidental;
 mod action;
 mod grantee;
 mod keys;
+mod limited;
 mod members;
 mod methods;
 mod own;
 mod owners;
 mod people;
+pub(crate) mod powers;
 pub(crate) mod roles;
 mod scope;
 

@@ -13,6 +13,7 @@ use octelium_api::{
     core::{Budget, policy},
     level::{Feature, Level, SCHEMA},
     name,
+    role::Role,
 };
 use octelium_consensus::{
     Error, Replica, State, Write,
@@ -133,6 +134,7 @@ pub(crate) fn of_object(state: &State, object: &Object) -> Option<(Level, String
         (in_rules("ctx.api"), Level::TEAMS, "`ctx.api` in a rule"),
         (in_expressions("ctx.teams"), Level::SHORT_FORMS, "`ctx.teams` in an expression"),
         (spec.is_some_and(octelium_api::mcp::has_query), Level::OWNERS, "a query in the URL of an MCP server"),
+        (has_newer_role(object), Level::SELF_SERVICE, "the role `people` or `money`"),
         (registers_itself(object), Level::TASKS, "`userToken` without `clientID`"),
         (is_budget_of_member(object), Level::MEMBERS, "a team's Budget for a member"),
         (has_exception_to_total(object), Level::CACHING, "an exception to a User's `total`"),
@@ -145,6 +147,11 @@ pub(crate) fn of_object(state: &State, object: &Object) -> Option<(Level, String
         .map(|Feature { level, name }| (level, format!("`{name}` in {} `{}`", object.kind(), object.name())));
     let highest = used.chain(newest).min_by_key(|(level, _)| Reverse(*level));
     highest.or_else(|| Some((Level::ACCOUNTING, unnumbered::feature(state, object)?.to_owned())))
+}
+
+/// An older node would take it for a missing Policy, and deny its holders everything.
+fn has_newer_role(object: &Object) -> bool {
+    object.attached_policies().iter().any(|policy| Role::compiled_in(policy).is_some())
 }
 
 fn registers_itself(object: &Object) -> bool {
@@ -182,6 +189,16 @@ mod tests {
                 json!({ "kind": "Budget", "metadata": { "name": name }, "spec": { "for": { "user": user } } });
             let needed = of_object(&State::default(), &manifest::from_json(Kind::Budget, &document).unwrap());
             assert_eq!(needed.is_some_and(|(level, _)| level == Level::MEMBERS), waits, "{name} for {user}");
+        }
+    }
+
+    #[test]
+    fn only_the_roles_that_are_no_policies_wait_for_all_nodes() {
+        for (role, waits) in Role::ALL.into_iter().zip([false, false, true, true]) {
+            let spec = json!({ "authorization": { "policies": [role.policy()] } });
+            let document = json!({ "kind": "Group", "metadata": { "name": "staff" }, "spec": spec });
+            let needed = of_object(&State::default(), &manifest::from_json(Kind::Group, &document).unwrap());
+            assert_eq!(needed.map(|(level, _)| level), waits.then_some(Level::SELF_SERVICE), "{role:?}");
         }
     }
 

@@ -18,6 +18,7 @@ use octelium_api::{
     level::{self, Level},
     meta::{Metadata, ObjectReference},
     name::{self, API_NAMESPACE, API_SERVICE},
+    role::Role,
 };
 use octelium_consensus::Write;
 use octelium_tokens::{self as token, TokenKeys, seal};
@@ -299,14 +300,14 @@ fn policies() -> Vec<Policy> {
         policy(ALLOW_ALL, always(rule::Effect::Allow)),
         policy("deny-all", always(rule::Effect::Deny)),
         policy(
-            "octelium-api-full-access",
+            Role::All.policy(),
             policy::Spec {
                 rules: vec![rule("main", matching(OF_API), rule::Effect::Allow, -1)],
                 ..policy::Spec::default()
             },
         ),
         policy(
-            "octelium-api-read-only",
+            Role::ReadOnly.policy(),
             policy::Spec {
                 rules: only(&reads()),
                 enforcement_rules: vec![ignore(not(OF_API)), ignore(matching(OF_OTHER_APIS)), ignore(matching(TOOLS))],

@@ -98,7 +98,12 @@ fn foresee(
         Foresight::DependsOnRules | Foresight::OnlyInTeams => 1,
         Foresight::No(_) => 0,
     };
-    Ok(by_apply.filter(|by_apply| rank(by_apply) > rank(&by_own_method)).unwrap_or(by_own_method))
+    let is_write = by_apply.is_some();
+    Ok(match by_apply.filter(|by_apply| rank(by_apply) > rank(&by_own_method)).unwrap_or(by_own_method) {
+        // Only the plan knows whether the change concerns an administrator.
+        Foresight::ByRule(_) if is_write && rights.needs_people_role(action) => Foresight::DependsOnRules,
+        foresight => foresight,
+    })
 }
 
 fn in_words(foresight: Foresight, names_rules: bool) -> Permission {

@@ -125,6 +125,7 @@ impl Plan {
         let _memory = self.reserve_for_deletions()?;
         self.cascade();
         self.authorize_steps();
+        let of_people_role = self.steps_of_people_role();
         self.check_archive(sealing);
         self.rank_locks();
         let mut of_names = Warnings::new();
@@ -220,6 +221,7 @@ impl Plan {
         if let Some(switch) = switch {
             self.check_switch(&switch, &mut proposal)?;
         }
+        self.protect_administrators(&of_people_role, &proposal)?;
         if !self.is_part {
             lockout::check(&self.state, &proposal, &self.actor, self.now, &self.domain)?;
         }

@@ -41,7 +41,7 @@ pub(super) const UNKNOWN: &[&str] = &["address", "transport", "host", "headers",
 const SEEN_MAX: usize = 2_000;
 
 /// One for each method of administrators.
-static CALLS: LazyLock<Vec<OwnedRequest>> = LazyLock::new(|| {
+pub(super) static CALLS: LazyLock<Vec<OwnedRequest>> = LazyLock::new(|| {
     let all = descriptor::methods().filter(|method| [CORE, CONTROL].contains(&method.parent_service().full_name()));
     all.map(|it| OwnedRequest::default().calling(methods::named(it.parent_service().full_name(), it.name()))).collect()
 });

@@ -55,7 +55,7 @@ impl Owners {
 }
 
 /// A program without a name.
-fn member_of(groups: Vec<String>) -> Arc<Stored> {
+pub(super) fn member_of(groups: Vec<String>) -> Arc<Stored> {
     let spec = user::Spec { r#type: user::spec::Type::Workload.into(), groups, ..user::Spec::default() };
     let user = User { metadata: Some(Metadata::default()), spec: Some(spec), ..User::default() };
     Arc::new(Stored { object: user.into(), sealed: None, created_index: 0 })

@@ -2,6 +2,7 @@
 
 mod limits;
 
+use octelium_actors::policies::roles;
 use octelium_api::{
     Kind, Object,
     control::AccessGrant,
@@ -220,6 +221,9 @@ impl<'a> Writer<'a> {
             Formula::Text { .. } if !self.shows(step) => {
                 Formula::words(format!("[{}] matches", self.name(step))).abridged_if(true)
             }
+            Formula::Text { .. } if let Some(role) = roles::of_origin(step.policy.origin()) => {
+                Formula::words(format!("it is about {}", role.purpose()))
+            }
             Formula::Text { .. } if let Some(within) = self.within_share(step) => {
                 if step.effect == "ALLOW" {
                     within
@@ -275,6 +279,7 @@ fn holds(step: &Step<'_>) -> Formula {
 fn name(step: &Step<'_>) -> String {
     let policy = match &**step.policy.origin() {
         Origin::Named(policy) => format!("Policy {}", policy.name),
+        origin if let Some(role) = roles::of_origin(origin) => return format!("role {}", role.name()),
         origin if let Some(title) = short_forms::title(origin) => return title,
         Origin::Inline { owner, name, .. } => {
             let policy = if name.is_empty() { "policy".to_owned() } else { format!("policy {name}") };
