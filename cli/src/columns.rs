@@ -8,7 +8,7 @@ use std::{
 
 use octelium_api::{
     Kind, Object, allow, compose::key, config::upstream_urls, container, core, edition::Edition, login, long_form,
-    meta, name, notifier,
+    meta, name, notifier, role::Role,
 };
 use prost_types::Timestamp;
 
@@ -26,7 +26,7 @@ const HTTPS_PORT: u16 = 443;
 pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
     let usual: &[&str] = match kind {
         Kind::Service => &["Name", "Mode", "Access", "URL", "Age", "Callers", "Upstream"],
-        Kind::User => &["Name", "Groups", "Type", "Age", "Email", "Disabled", "Linked To", "Locked"],
+        Kind::User => &["Name", "Groups", "Type", "Age", "Email", "Disabled", "Linked To", "Locked", "Role"],
         Kind::Session => {
             &["Name", "User", "Type", "Expires In", "Age", "State", "Connected", "Provider", "AAL", "Device", "Locked"]
         }
@@ -54,7 +54,8 @@ pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
         Kind::Region => &["Name", "Ingress Addresses", "Age"],
         Kind::Gateway => &["Name", "Region", "Node", "Age"],
         Kind::Namespace => &["Name", "Age", "Locked"],
-        Kind::Group | Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
+        Kind::Group => &["Name", "Age", "Role"],
+        Kind::Secret | Kind::Config | Kind::ClusterConfig => &["Name", "Age"],
     };
     let more: &[&str] = match kind {
         _ if !wide => &[],
@@ -161,6 +162,11 @@ fn route_summary(object: &Object) -> Option<String> {
     Some(format!("{owner}, {extent}: {error}"))
 }
 
+/// The roles that a User or Group has itself.
+fn roles(object: &Object) -> String {
+    Vec::from_iter(Role::held_by(object).map(Role::name)).join(",")
+}
+
 fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
     let name = object.name().to_owned();
     let age = age(object.metadata().and_then(|metadata| metadata.created_at.as_ref()), now);
@@ -189,7 +195,7 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let providers: Vec<_> = links.iter().map(login::provider_of).collect();
             let disabled = yes(spec.is_disabled || login::is_deactivated(user));
             let locked = yes(user.status.as_ref().is_some_and(|status| status.is_locked));
-            vec![name, groups.join(","), r#type, age, spec.email, disabled, providers.join(","), locked]
+            vec![name, groups.join(","), r#type, age, spec.email, disabled, providers.join(","), locked, roles(object)]
         }
         Object::Session(session) => {
             let spec = session.spec.clone().unwrap_or_default();
@@ -276,7 +282,8 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             vec![name, region, node, age]
         }
         Object::Namespace(namespace) => vec![name, age, yes(namespace.status.as_ref().is_some_and(|it| it.is_locked))],
-        Object::Group(_) | Object::Secret(_) | Object::Config(_) | Object::ClusterConfig(_) => {
+        Object::Group(_) => vec![name, age, roles(object)],
+        Object::Secret(_) | Object::Config(_) | Object::ClusterConfig(_) => {
             vec![name, age]
         }
     }

@@ -93,13 +93,14 @@ impl Permissions {
     }
 
     fn compile(&self, role: Role) -> Arc<Policy> {
+        // `&&` could read `ctx.api` first, and so let any method begin that decides each resource.
         let expression = format!(
             "ctx.namespace.metadata.name == {API_NAMESPACE:?} && ctx.request.grpc.package in {:?} && \
-             (ctx.request.grpc.method in {:?} || ctx.request.grpc.method in {:?} && ctx.api.kind in {:?})",
+             (ctx.request.grpc.method in {:?} ? ctx.api.kind in {:?} : ctx.request.grpc.method in {:?})",
             Grpc::ADMINISTRATIVE,
-            self.methods(),
             self.per_resource,
             Vec::from_iter(self.changes.iter().map(|kind| kind.name())),
+            self.methods(),
         );
         let rule = Rule {
             name: "main".to_owned(),

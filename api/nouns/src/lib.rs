@@ -25,6 +25,7 @@ mod policy;
 mod pricing;
 mod provider;
 mod requirement;
+mod role;
 mod route;
 mod selector;
 mod server;

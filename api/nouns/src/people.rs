@@ -6,13 +6,14 @@ use serde_json::json;
 use crate::{
     Draft, Error, Field, Noun, Type, budget, defaults,
     field::{self, DESCRIPTION, POLICIES},
+    role::ROLE,
     shares,
 };
 
 /// A person or a program.
 pub static USER: Noun = Noun { start: start_user, ..Noun::new("user", "User", Kind::User, &[&OF_USER]) };
 /// A set of Users, each of whom names it.
-pub static GROUP: Noun = Noun::new("group", "Group", Kind::Group, &[&[POLICIES, DESCRIPTION]]);
+pub static GROUP: Noun = Noun::new("group", "Group", Kind::Group, &[&[POLICIES, ROLE, DESCRIPTION]]);
 /// A Namespace that is no team's.
 pub static NAMESPACE: Noun =
     Noun::new("namespace", "Namespace", Kind::Namespace, &[&defaults::FIELDS, &defaults::HEADERS, &[DESCRIPTION]]);
@@ -20,7 +21,7 @@ pub static NAMESPACE: Noun =
 pub static TEAM: Noun =
     Noun { start: start_team, needs: shares::needs, ..Noun::new("team", "team", Kind::Namespace, &[&OF_TEAM]) };
 
-const OF_USER: [Field; 5] = [
+const OF_USER: [Field; 6] = [
     Field::new("type", "Type", "TYPE", "`human` for a person, or `workload` for a program. Default: `human`")
         .of(Type::Choice(|| field::words(&["human", "workload"])))
         .at("spec.type")
@@ -30,6 +31,7 @@ const OF_USER: [Field; 5] = [
         .at("spec.email")
         .writes(field::write_lowercase),
     POLICIES,
+    ROLE,
     DESCRIPTION,
 ];
 

@@ -63,6 +63,7 @@ mod refusals;
 mod registration;
 mod replay;
 mod retries;
+mod roles;
 mod routes;
 mod routing;
 mod secretless;

@@ -67,8 +67,8 @@ const CASES: &[(&str, &str, &str)] = &[
       warn-at=80,95 ceiling=true zone=UTC",
     ),
     ("budget", "total=1requests/day", "total=2requests/week per-user=1requests/day"),
-    ("user", "type=human", "type=workload group=a,b email=a@b.test policy=p"),
-    ("group", "", "policy=p"),
+    ("user", "type=human", "type=workload group=a,b email=a@b.test policy=p role=people"),
+    ("group", "", "policy=p role=read-only"),
     (
         "team",
         "",

@@ -31,6 +31,7 @@ pub mod provider;
 pub mod publish;
 mod remove;
 pub mod require;
+mod role;
 pub mod secret;
 pub mod sign_on;
 pub mod team;

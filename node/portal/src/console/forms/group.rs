@@ -1,6 +1,6 @@
 //! Creates Groups, and changes who is in them. Membership is a field of each User.
 
-use octelium_api::{Kind, core::User, portable};
+use octelium_api::{Kind, core::User, portable, role::Role};
 use octelium_nouns::{Draft, GROUP};
 
 use super::{
@@ -10,14 +10,9 @@ use super::{
     guided::Guided,
     page::{Form, Paths, Step},
     place::Place,
+    role,
 };
 use crate::console::{Console, Outcome, apply, profile::group::Members, url};
-
-const RIGHTS: [(&str, &str); 3] = [
-    ("", "Nothing"),
-    ("octelium-api-read-only", "They may read the cluster's resources"),
-    ("octelium-api-full-access", "Everything: they are administrators"),
-];
 
 pub(crate) async fn create(console: &Console) -> Outcome {
     console.require_write("create", Kind::Group, "").await?;
@@ -30,8 +25,11 @@ pub(crate) async fn create(console: &Console) -> Outcome {
     if console.may_write("update", Kind::User, "").await {
         members = form.add_list(access::users_field(console, "add", "Members").await, &[]);
     }
-    let rights = form.add(Field::select("rights", "What its members may administer", RIGHTS));
-    guided.begin("policy", "rights", [rights]);
+    if role::is_offered(console).await {
+        let policy = form.add(role::menu("rights", Role::policy).hint("What its members may administer."));
+        guided.begin("policy", "rights", [policy]);
+    }
+    guided.omit(&["role"]);
     guided.create(&mut form, Draft::new(&GROUP, &name), &[("", "name")]).await;
     set_membership(&mut form, &name, members, true).await;
     finish(form, &name, &format!("the Group `{name}` is created")).await

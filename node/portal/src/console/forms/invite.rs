@@ -6,6 +6,7 @@ use octelium_api::{
     login,
     meta::{CommonListOptions, DeleteOptions, ObjectReference},
     portable,
+    role::Role,
     team::Team,
 };
 use octelium_nouns::{Draft, USER, Write};
@@ -20,6 +21,7 @@ use super::{
     guided::Guided,
     page::{Form, Step},
     place::Place,
+    role,
     team::{ROLES_HINT, give},
     token,
 };
@@ -152,7 +154,11 @@ async fn new_person<'c>(console: &'c Console, place: &Place) -> (Form<'c>, Strin
     }
     let groups = access::add_groups(&mut form, &access::groups(console, place).await, access::groups_field("Groups"));
     guided.set("group", "groups", groups);
-    guided.omit(&["type", "email"]);
+    if !place.is_team() && role::is_offered(console).await {
+        let chosen = form.add(role::menu("rights", Role::name).rare());
+        guided.set("role", "rights", [chosen]);
+    }
+    guided.omit(&["type", "email", "role"]);
     guided.create(&mut form, Draft::new(&USER, &name), &[("", "name")]).await;
     if !place.is_team() && !place.all.teams.is_empty() && console.may_write("update", Kind::Namespace, "").await {
         add_role(&mut form, &name).await;

@@ -8,6 +8,7 @@ use octelium_api::{
     edition::Edition,
     login,
     meta::Metadata,
+    role::Role,
 };
 
 use crate::{
@@ -36,6 +37,10 @@ pub struct Row {
 
 fn fixed(metadata: &Metadata) -> &'static str {
     if metadata.is_system { "built in" } else { "" }
+}
+
+fn title_of_policy(name: &str) -> String {
+    Role::of_policy(name).map_or_else(|| name.to_owned(), |role| format!("role {}", role.name()))
 }
 
 impl Row {
@@ -77,7 +82,7 @@ impl Row {
                 (issuer.to_owned(), Vec::from_iter(groups).join(", "), state)
             }
             _ => (
-                object.attached_policies().join(", "),
+                Vec::from_iter(object.attached_policies().iter().map(|policy| title_of_policy(policy))).join(", "),
                 Owner::of(object).as_ref().map_or("", Owner::label).to_owned(),
                 ACTIVE,
             ),

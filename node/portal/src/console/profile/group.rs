@@ -3,6 +3,7 @@
 use octelium_api::{
     Kind,
     control::{ListTeamMembersRequest, Membership},
+    role::Role,
 };
 
 use super::{
@@ -46,7 +47,9 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     let (name, mut profile) = (group.name(), Profile::default());
     profile.link(console, "Changes", "/console/changes", &[("kind", "Group"), ("name", name)]);
     profile.fact("Description", group.metadata().map(|it| Link::plain(&cut(&it.description, 2000))));
-    profile.fact("Policies", group.attached_policies().iter().map(|policy| Link::plain(policy)));
+    profile.fact("Role", Role::held_by(&group).map(|role| Link::plain(role.name())));
+    let policies = group.attached_policies().iter().filter(|policy| Role::of_policy(policy).is_none());
+    profile.fact("Policies", policies.map(|policy| Link::plain(policy)));
     if let Some(Members { page, next, total }) = Members::read(console, name).await {
         let item = |member: &Membership| {
             let source = if member.is_from_provider { "through single sign-on" } else { "" };

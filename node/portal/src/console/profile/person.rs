@@ -2,18 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use octelium_api::{
     Kind, Object,
     core::{ListCredentialOptions, ListSessionOptions, User, user::spec::Type},
     login,
     meta::ObjectReference,
     name,
+    role::Role,
 };
 
 use super::{Link, List, Profile, first_items, new_name};
 use crate::console::{Console, Outcome, api, lists, people::rows::Row, text::cut};
 
 const GROUPS_MAX: usize = 100;
+/// How many of them are read for their roles.
+const GROUPS_READ_MAX: usize = 24;
 
 pub(crate) async fn show(console: &Console) -> Outcome {
     let (name, user, mut profile) = super::open(console, Kind::User, "user").await?;
@@ -24,6 +28,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
     if let Some(Object::User(user)) = user {
         profile.link(console, "Changes", "/console/changes", &[("kind", "User"), ("name", &name)]);
         describe(console, &mut profile, &name, &user);
+        profile.fact("Role", roles(console, &user).await);
         let new = new_name(&name);
         let button = |text, path| Link::new(text, path, &[("user", &name)]);
         let mut buttons = vec![
@@ -50,8 +55,7 @@ pub(crate) async fn show(console: &Console) -> Outcome {
 fn describe(console: &Console, profile: &mut Profile, name: &str, user: &User) {
     let Row { cells: [kind, _, created], state, .. } = Row::user(user.clone(), console.now_unix());
     let (spec, metadata) = (user.spec.clone().unwrap_or_default(), user.metadata.clone().unwrap_or_default());
-    let given = login::links(user).iter().flat_map(|link| &link.groups);
-    let groups = BTreeSet::from_iter(spec.groups.iter().chain(given));
+    let groups = groups_of(user);
     profile.state = Some(state);
     profile.fact("Type", [Link::plain(&kind)]);
     profile.fact("Email", [Link::plain(&cut(&spec.email, 300))]);
@@ -60,6 +64,30 @@ fn describe(console: &Console, profile: &mut Profile, name: &str, user: &User) {
     profile.fact("Groups", groups.into_iter().take(GROUPS_MAX).map(|group| Link::named("/console/group", group)));
     profile.fact("Payer", [Link::plain(&spec.payer)]);
     profile.fact("Created", [Link::plain(&created)]);
+}
+
+fn groups_of(user: &User) -> BTreeSet<&String> {
+    let given = login::links(user).iter().flat_map(|link| &link.groups);
+    user.spec.iter().flat_map(|spec| &spec.groups).chain(given).collect()
+}
+
+/// The User's own roles, and those of its Groups that the visitor may read.
+async fn roles(console: &Console, user: &User) -> Vec<Link> {
+    let mut all = Vec::from_iter(Role::held_by(&user.clone().into()).map(|role| Link::plain(role.name())));
+
+    let names = groups_of(user);
+    let reading = Vec::from_iter(names.iter().take(GROUPS_READ_MAX).map(|name| console.find(Kind::Group, name)));
+    let groups = join_all(reading).await;
+    for group in groups.iter().flatten() {
+        for role in Role::held_by(group) {
+            let text = format!("{} (through {})", role.name(), group.name());
+            all.push(Link::new(&text, "/console/group", &[("name", group.name())]));
+        }
+    }
+    if names.len() > GROUPS_READ_MAX {
+        all.push(Link::plain("further Groups may give roles"));
+    }
+    all
 }
 
 async fn belongings(console: &Console, name: &str) -> Vec<List> {

@@ -1,6 +1,6 @@
 //! The control for each type of a described field.
 
-use octelium_api::{Kind, Object, name};
+use octelium_api::{Kind, Object, name, role::Role};
 use octelium_nouns::{Field as Setting, PROVIDER, Type};
 
 use super::Described;
@@ -13,6 +13,7 @@ use crate::{
             key::models::Models,
             page::Form,
             picker::Source,
+            role,
         },
     },
     words,
@@ -24,6 +25,9 @@ impl Described<'_> {
     /// Shows the stored values, and notes the entered ones if they differ. What has a value isn't folded away.
     pub(super) async fn add_field(&mut self, form: &mut Form<'_>, setting: &'static Setting, is_rare: bool) {
         let Some(stored) = self.draft.get(setting) else { return };
+        if setting.name == "role" && !role::is_offered(form.console).await {
+            return;
+        }
         let Some(layout) = Layout::of(setting, &stored) else {
             return form.console.note("", &format!("“{}” can be changed only as YAML here", setting.label));
         };
@@ -63,6 +67,7 @@ impl Described<'_> {
             _ if setting.value_name.contains('=') => {
                 field.hint(&format!("`{}`. {}.", setting.value_name, setting.help))
             }
+            _ if setting.name == "role" => Field { value: field.value, ..role::menu(setting.name, Role::name) },
             Type::Text | Type::Amount | Type::Parts(_) => field,
             Type::Time => field.rare(),
             Type::Flag => {
