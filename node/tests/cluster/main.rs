@@ -189,6 +189,7 @@ mod rights {
     mod privacy;
     mod references;
     mod review;
+    mod shares;
 }
 mod rolling;
 mod rotation;
