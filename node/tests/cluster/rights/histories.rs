@@ -5,6 +5,7 @@
 mod duties;
 mod limits;
 mod model;
+mod outsiders;
 mod properties;
 mod site;
 mod steps;
