@@ -18,7 +18,7 @@ from pathlib import Path
 
 from pgo import HERE, positive
 
-from . import checks, months, speed, standalone
+from . import checks, months, own, speed, standalone
 from .run import Run
 from .site import Site
 
@@ -40,6 +40,7 @@ STANDALONE = {
     "idle": standalone.idle,
     "bulk": standalone.bulk,
     "services": standalone.services,
+    "own": own.views,
 }
 GROUPS = {"fill": [*FILL], "checks": [*CHECKS], "speed": [*speed.PARTS], "standalone": [*STANDALONE]}
 
@@ -75,6 +76,7 @@ def parse() -> argparse.Namespace:
         ("--total-mib", math.inf, "stop the run once all nodes together have this much heap"),
     ):
         add(name, type=positive, default=default, metavar="N", help=f"{meaning}; default: %(default)s")
+    add("--own-people", type=positive, nargs="+", default=[500, 50_000], metavar="N", help="the companies of `own`; default: 500 50000")
     add("--log", default="warn", metavar="FILTER", help="the nodes' log; default: %(default)s")
     target = HERE.parents[1] / "target"
     add("--faketime", type=Path, default=target / "tools/faketime/libfaketimeMT.so.1", metavar="FILE", help="another libfaketimeMT")

@@ -24,6 +24,10 @@ BROWSER += "X-Forwarded-Proto: https\r\n"
 REDIRECTS_MAX = 19
 
 
+def cookie_header(jar: dict[str, str]) -> str:
+    return "Cookie: " + "; ".join(f"{name}={value}" for name, value in jar.items() if value) + "\r\n"
+
+
 @dataclass
 class Saved:
     # The first three bytes of the addresses of its nodes and mocks.
@@ -102,14 +106,14 @@ class Site(AsyncExitStack):
     async def visit(self, node: Node, headers: str, application: int = 0) -> Response:
         return await node.http.send(f"app-{application}.{DOMAIN}", "/", headers)
 
-    async def log_in(self, node: Node, person: int) -> None:
-        """Opens the first application as a browser would, and keeps its cookies."""
+    async def log_in(self, node: Node, person: int) -> str:
+        """Opens the first application as a browser would, and keeps its cookies. Returns those of the portal."""
         host = f"app-0.{DOMAIN}"
         path = "/"
         jars: dict[str, dict[str, str]] = {}
         for _ in range(REDIRECTS_MAX):
             jar = jars.setdefault(host, {})
-            cookies = "Cookie: " + "; ".join(f"{name}={value}" for name, value in jar.items() if value) + "\r\n"
+            cookies = cookie_header(jar)
             response = await node.http.send(host, path, BROWSER + cookies)
             for cookie in response.headers("set-cookie"):
                 name, _, value = cookie.partition(";")[0].partition("=")
@@ -129,8 +133,9 @@ class Site(AsyncExitStack):
                 text = re.sub(rb"(?s)<head>.*</head>|<[^>]*>", b" ", response.body)
                 if self.cluster.accepts("a log-in", response._replace(body=text)):
                     self.saved.cookies[person] = cookies
-                return
+                return cookie_header(jars.get(DOMAIN, {}))
         self.run.refused("endless redirects for a log-in", path.partition("?")[0])
+        return ""
 
     async def flush_usage(self) -> None:
         """A report makes every node record what it has counted."""
