@@ -1,7 +1,7 @@
 //! The role `people` makes nobody an administrator, and takes none over.
 
 use octelium_api::{
-    control::{ImportKeysRequest, ImportedKey, SetLockRequest, UnlinkUserRequest},
+    control::{ChangeTeamMembersRequest, ImportKeysRequest, ImportedKey, SetLockRequest, UnlinkUserRequest},
     core::{GenerateCredentialTokenRequest, Group, ListSessionOptions, User},
     manifest,
     meta::ObjectReference,
@@ -169,18 +169,24 @@ async fn it_changes_nothing_that_a_rule_on_the_api_reads() {
         on_api("ALLOW", "'infra' in ctx.teams"),
         on_api("DENY", "'suspended' in ctx.user.spec.groups"),
     ];
+    let infra = json!({ "members": { "groups": ["infra-members"] }, "ownersManageMembers": true });
     let mut documents = Vec::from(["ops", "suspended", "infra-members"].map(|name| group(name, json!({}))));
     documents.extend([
-        resource("Namespace", "infra", json!({ "team": { "members": { "groups": ["infra-members"] } } })),
+        resource("Namespace", "infra", json!({ "team": infra })),
         member("eve", &["eng"]),
         member("sam", &["admins", "suspended"]),
         member("tom", &["suspended"]),
         cluster_rules(&rules),
     ]);
     cluster.api.apply(&documents).await;
+    let invite = vec!["new@example.com".to_owned()];
+    let invitation = ChangeTeamMembersRequest { team: "infra".to_owned(), invite, ..Default::default() };
+    cluster.api.control().change_team_members(invitation.clone()).await.unwrap();
+    assert!(desk.control().change_team_members(invitation).await.is_err());
 
     let attempts = [
         (member("ann", &["ops"]), GAIN),
+        (person("ann", json!({ "email": "new@example.com" })), GAIN),
         (member("ann", &["infra-members"]), GAIN),
         (group("planned", json!({})), GROUP),
         (person("ann", json!({ "email": "ann@ops.example.com" })), GAIN),

@@ -8,10 +8,11 @@ use octelium_actors::{
     router::Route,
     subject::{Resource, ResourceList, team_names},
 };
-use octelium_api::{Kind, Object};
-use octelium_consensus::{State, Stored};
+use octelium_api::{Kind, Object, core::User};
+use octelium_consensus::{State, Stored, state::Term};
 use octelium_policy::{Context, Policy, Value};
 
+use super::roles::groups_of;
 use crate::change::clock::Now;
 
 pub(super) struct Grantee {
@@ -43,6 +44,18 @@ impl Grantee {
         let policies = groups.iter().chain([&user]).flat_map(|it| policies_on(state, cache, &it.object)).collect();
         let teams = team_names(state.memberships(user.object.name(), spec.map_or(&[][..], |spec| &spec.groups)));
         Self { user: Resource::new(user), groups: ResourceList::new(groups), teams, policies }
+    }
+
+    /// The same once it has accepted its invitations to teams. `None` if it has none.
+    pub fn of_invited(state: &State, cache: &PolicyCache, user: &Arc<Stored>) -> Option<Self> {
+        let Object::User(User { spec: Some(spec), .. }) = &user.object else { return None };
+        let mut teams: Vec<_> = state.with_term(Kind::Namespace, Term::TeamInvitation(&spec.email)).collect();
+        if teams.is_empty() {
+            return None;
+        }
+
+        teams.extend(state.memberships(user.object.name(), &groups_of(state, user)));
+        Some(Self { teams: team_names(teams), ..Self::of(state, cache, user) })
     }
 
     pub fn context<'a>(&'a self, api: &'a Route, now: Now) -> Context<'a> {

@@ -60,7 +60,7 @@ pub struct Powers {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Match {
-    /// The uid of the Credential, Session or Device whose policies were added. It is empty for the User alone.
+    /// What was added to the User, such as the policies of the Credential with this uid.
     way: String,
     policy_digest: u32,
     rule: String,
@@ -240,6 +240,10 @@ impl<'a> Assessor<'a> {
 
         let grantee = Grantee::of(self.state, self.cache, user);
         self.add_rules(&mut powers, &grantee, "", &[])?;
+        // Whoever has the address can accept, and nothing checks that step.
+        if let Some(invited) = Grantee::of_invited(self.state, self.cache, user) {
+            self.add_rules(&mut powers, &invited, "invited", &[])?;
+        }
         for way in ways.iter().map(|way| &way.object).filter(|way| has_policies(way)) {
             let own = credential::state_of(self.state, way).policies(self.state, self.cache, way, None, None);
             self.add_rules(&mut powers, &grantee, way.uid(), &own.policies)?;
