@@ -1,7 +1,12 @@
 //! Which rows of usage are a caller's own, and what it sees of them.
 
+use std::ops::RangeInclusive;
+
 use octelium_api::{Kind, meta::Metadata};
-use octelium_consensus::{State, state::usage::Labels};
+use octelium_consensus::{
+    State,
+    state::usage::{Labels, month_of},
+};
 
 use crate::change::rights::Own;
 
@@ -39,6 +44,13 @@ impl OwnRows {
             && labels.user_uid == self.ledger_uid
             && labels.day >= self.first_day
             && self.key.as_ref().is_none_or(|key| labels.key == *key)
+    }
+
+    /// Whether these days have to be read one by one, since the sums of a month would begin before the first day.
+    pub fn needs_days(&self, days: &RangeInclusive<u32>) -> bool {
+        self.first_day != u32::MAX
+            && days.contains(&self.first_day)
+            && *month_of(self.first_day).start() < self.first_day
     }
 
     /// Whether the caller learns the Groups of its User. A key doesn't.

@@ -161,8 +161,8 @@ impl Query {
             self.by.iter().chain(self.filters.iter().map(|(column, _)| column)).any(|used| columns.contains(used))
         };
         Selection {
+            needs_days: needs(&[Column::Day]) || self.own.as_ref().is_some_and(|own| own.needs_days(&days)),
             days,
-            needs_days: needs(&[Column::Day]),
             needs_users: self.scope != Scope::All
                 || needs(&[Column::User, Column::Group, Column::Payer, Column::Key, Column::Team]),
             needs_models: needs(&[Column::Model, Column::Provider, Column::Operation]),
