@@ -138,7 +138,7 @@ impl Filter {
     ///
     /// # Errors
     /// If `--namespace` is given without a Service, the Service is in another Namespace, or the period is empty.
-    pub fn message(&self) -> Result<AccessLogFilter, UsageError> {
+    pub fn message(&self, is_for_person: bool) -> Result<AccessLogFilter, UsageError> {
         let service = match (self.service.as_ref().or(self.target.as_ref()), &self.namespace.name) {
             (Some(service), Some(_)) => self.namespace.service(service)?,
             (None, Some(_)) => return Err(UsageError("--namespace needs the name of a Service".into())),
@@ -162,10 +162,19 @@ impl Filter {
             team: self.team.as_deref().unwrap_or_default().to_lowercase(),
             model: self.model.clone().unwrap_or_default(),
             task: self.task.clone().unwrap_or_default(),
-            whose: if self.mine { Whose::Own } else { Whose::Visible }.into(),
+            whose: whose(self.mine, is_for_person).into(),
             view: if self.all { View::All } else { View::Traffic }.into(),
             ..AccessLogFilter::default()
         })
+    }
+}
+
+/// A lead reads her own requests beside her teams'. A script that bills a team must get only the team's.
+pub(super) fn whose(mine: bool, is_for_person: bool) -> Whose {
+    match (mine, is_for_person) {
+        (true, _) => Whose::Own,
+        (false, true) => Whose::Visible,
+        (false, false) => Whose::Unset,
     }
 }
 
@@ -184,7 +193,7 @@ async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<(
     let filter = AccessLogFilter {
         decision: arguments.decision.clone().unwrap_or_default(),
         content: arguments.content.clone().unwrap_or_default(),
-        ..arguments.filter.message()?
+        ..arguments.filter.message(arguments.out.is_none())?
     };
     let mut reader = Reader {
         shows_ids: filter.failed || arguments.content.is_some(),

@@ -7,13 +7,13 @@ use clap_complete::ArgValueCandidates;
 pub(super) use octelium_api::usage::dollars;
 use octelium_api::{
     caching::Caching,
-    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage, UsageTarget, Whose},
+    control::{SummarizeUsageRequest, SummarizeUsageResponse, Usage, UsageTarget},
     usage::{FIGURES, cells, csv, figures, inexact, member, sum},
 };
 use serde::{Serialize, Serializer, ser::SerializeMap};
 use tonic::Code;
 
-use super::logs::is_unknown_field;
+use super::logs::{is_unknown_field, whose};
 use crate::{
     listing::{self, Listing, Out, Row, Verb, View},
     output, period,
@@ -161,6 +161,7 @@ pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow:
 
 async fn fetch(cluster: &mut Cluster, get: &Get, by: &[String]) -> anyhow::Result<SummarizeUsageResponse> {
     let text = |flag: &Option<String>| flag.clone().unwrap_or_default();
+    let is_for_person = matches!(get.out, Format::Common(Out::Wide)) && !get.no_headers;
     let request = SummarizeUsageRequest {
         by: by.to_vec(),
         since: text(&get.since),
@@ -180,7 +181,7 @@ async fn fetch(cluster: &mut Cluster, get: &Get, by: &[String]) -> anyhow::Resul
         skip_latest: false,
         is_paged: true,
         with_targets: matches!(get.out, Format::Focus),
-        whose: if get.mine { Whose::Own } else { Whose::Visible }.into(),
+        whose: whose(get.mine, is_for_person).into(),
         ..SummarizeUsageRequest::default()
     };
     match pages(cluster, request.clone()).await {

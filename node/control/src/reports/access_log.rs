@@ -187,7 +187,8 @@ pub(crate) async fn read(
     let filter = request.filter.get_or_insert_default();
     filter.user = user_names::resolve(inner, actor, &filter.user, "filter.user").await?;
     filter.team = team_uid(inner, coverage, &filter.team)?;
-    let (filter, reader) = (filter.clone(), Reader::covering(actor, coverage));
+    let filter = filter.clone();
+    let reader = Reader::covering(actor, coverage);
     if request.limit > 0 {
         let is_first = request.cursor.is_empty();
         let found = search(inner, &reader, request).await?;
