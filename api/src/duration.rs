@@ -53,7 +53,8 @@ pub fn checked(duration: &Duration) -> Result<Time, Error> {
     }
 }
 
-/// Reads a duration that is written as text: `500ms`, `10s`, `1m30s`, `2h`, `30d`, `1week`, `3 months`. A month is 30 days.
+/// Reads a duration that is written as text: `500ms`, `10s`, `1m30s`, `2h`, `30d`, `1week`, `3 months`, `1y`. A month is 30 days,
+/// and a year 365.
 ///
 /// Manifests, node settings and flags all use this spelling. `None` if the text is something else or too long for `u64`
 /// milliseconds.
@@ -82,9 +83,24 @@ fn unit_milliseconds(unit: &str) -> Option<u64> {
         "d" | "day" | "days" => DAY_SECONDS,
         "w" | "week" | "weeks" => 7 * DAY_SECONDS,
         "mo" | "month" | "months" => 30 * DAY_SECONDS,
+        "y" | "year" | "years" => 365 * DAY_SECONDS,
         _ => return None,
     };
     Some(seconds * 1000)
+}
+
+/// Whether a duration that [`parse`] reads is written with years, which nodes of 0.6.0 can't read.
+pub fn has_years(text: &str) -> bool {
+    text.replace("day", "").contains('y')
+}
+
+/// `time` in the largest unit up to days that keeps its length, such as `90d`.
+pub fn text(time: Time) -> String {
+    let milliseconds = time.as_millis();
+    let units = [(u128::from(DAY_SECONDS) * 1000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let (length, unit) =
+        units.into_iter().find(|(length, _)| milliseconds.is_multiple_of(*length)).unwrap_or((1, "ms"));
+    format!("{}{unit}", milliseconds / length)
 }
 
 /// The shortest form of `time` in whole units, rounded down to milliseconds. Saturates at `u32::MAX` days.
@@ -141,8 +157,13 @@ mod tests {
             ("1 day", 86_400_000),
             ("2weeks", 1_209_600_000),
             ("1mo", 2_592_000_000),
+            ("1y", 31_536_000_000),
+            ("2 years 1day", 63_158_400_000),
         ] {
-            assert_eq!(parse(text), Some(Time::from_millis(milliseconds)), "{text}");
+            let time = Time::from_millis(milliseconds);
+            assert_eq!(parse(text), Some(time), "{text}");
+            assert_eq!(parse(&super::text(time)), Some(time), "{text}");
+            assert_eq!(has_years(text), milliseconds >= 31_536_000_000, "{text}");
         }
         for text in
             ["", "10", "1m30", "m", "1.5s", "1,5s", "1M", "-1s", "1 000s", "99999999999999999999s", "9999999999999w"]

@@ -62,7 +62,7 @@ pub fn remaining(at: Option<&Timestamp>, now: SystemTime) -> String {
 /// A sentence, if `text` is no such span, is zero or overflows.
 pub fn parse_span(text: &str) -> Result<Duration, String> {
     match octelium_api::duration::parse(text) {
-        None => Err(format!("`{text}` is not a duration such as 90s, 1m30s, 2h, 30days, 1week or 3months")),
+        None => Err(format!("`{text}` is not a duration such as 90s, 1m30s, 2h, 30days, 1week, 3months or 1y")),
         Some(Duration::ZERO) => Err(format!("`{text}` must be more than 0")),
         // Far beyond what the server accepts, and still safe to add to the present.
         Some(span) if span.as_secs() <= 1_000 * YEAR => Ok(span),

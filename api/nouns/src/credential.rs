@@ -33,15 +33,10 @@ const FIELDS: [Field; 7] = [
 ];
 
 pub const EXPIRY: [Field; 2] = [
-    Field::new(
-        "expire-in",
-        "Expires in",
-        "SPAN",
-        "Expire after this time, such as `12h`, `90d` or `6months`; at most `730d`",
-    )
-    .of(Type::Span)
-    .reads(|_, _| Some(Vec::new()))
-    .writes(write_expiry),
+    Field::new("expire-in", "Expires in", "SPAN", "Expire after this time, such as `12h`, `90d` or `1y`; at most `2y`")
+        .of(Type::Span)
+        .reads(|_, _| Some(Vec::new()))
+        .writes(write_expiry),
     Field::new(
         "expire-at",
         "Expires at",

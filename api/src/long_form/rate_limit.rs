@@ -49,6 +49,10 @@ pub fn parse(text: &str) -> Result<RateLimit, String> {
 
     let time = time.trim();
     let window = duration::parse(time).or_else(|| duration::parse(&format!("1{time}"))).ok_or(EXPECTED)?;
+    // A rate is stored as it is written, and older nodes read it too.
+    if duration::has_years(time) {
+        return Err(format!("write its time in days, as `{limit}/{}`", duration::text(window)));
+    }
     let window = duration::from_std(window);
     duration::checked(&window).map_err(|error| format!("its time {error}"))?;
 
