@@ -4,6 +4,7 @@ pub mod authenticate;
 pub(crate) mod bearer;
 pub mod browser;
 pub mod certificate;
+mod ended_key;
 pub(crate) mod imported;
 pub mod oauth;
 pub(crate) mod owner_keys;

@@ -18,7 +18,7 @@ use octelium_actors::{
     sessions::{Gate, SessionEntry},
 };
 use octelium_control::{Caller, NoOwnView, login::CallingToken, tasks::Admission};
-use octelium_http::{Body, Response};
+use octelium_http::{Body, Detail, Response};
 use octelium_http1::Drain;
 use octelium_policy::OwnedRequest;
 use octelium_proxy::{
@@ -308,6 +308,7 @@ fn status_of(exchange: &Exchange, rejection: &Rejection, needs_roles: bool, no_o
             };
             Status::permission_denied(format!("a policy does not allow this (decision {id}){advice}"))
         }
+        _ if let Some(Detail::Advice(advice)) = rejection.detail.as_deref() => Status::unauthenticated(advice.clone()),
         _ => Status::unauthenticated("a valid access token is needed: log in with `octeliumctl login`"),
     })
 }

@@ -17,7 +17,7 @@ use octelium_actors::{
 use octelium_api::imported_key;
 use octelium_consensus::SealingKey;
 use octelium_http::{
-    Headers,
+    Detail, Headers,
     occupancy::{Occupancy, WhenFull},
     printable_length,
 };
@@ -32,7 +32,7 @@ use octelium_tokens::{
 
 use super::{
     bearer::{self, BearerTokens},
-    browser, certificate,
+    browser, certificate, ended_key,
     view_age::ViewAge,
 };
 use crate::{
@@ -335,13 +335,40 @@ pub fn identify(
             }
         }),
     };
-    let found = found.map_err(|cause| Rejection::new(Code::Unauthenticated, cause))?;
+    let found = found.map_err(|cause| refusal(cause, &exchange.request, routes, sessions, verifier, now_unix))?;
     accept(exchange, found, is_cookie, sessions, now_unix)?;
     // The search for credentials would have to look the token up again.
     if is_in_authorization {
         exchange.request.headers.remove("authorization");
     }
     Ok(())
+}
+
+/// `UNAUTHENTICATED` for this cause, with advice if the request has shown a key that has ended.
+#[cold]
+fn refusal(
+    cause: String,
+    request: &Request,
+    routes: &Routes,
+    sessions: &Sessions,
+    verifier: &TokenVerifier,
+    now_unix: i64,
+) -> Rejection {
+    let rejection = Rejection::new(Code::Unauthenticated, cause);
+    // Only a genuine token gets as far as these, so a forged one isn't verified twice.
+    if ![SESSION_UNKNOWN, gate::End::Expired.reason(), gate::End::CredentialExpired.reason()]
+        .contains(&&*rejection.cause)
+    {
+        return rejection;
+    }
+    let Ok(Shown::Token(text)) = shown(&request.headers, Sources::of(request, routes)) else { return rejection };
+    let Ok(token) = verifier.verify(&text, routes, now_unix) else { return rejection };
+    verifier.forget(&text);
+
+    match ended_key::advice(&token, sessions.get(token.subject).as_deref(), now_unix) {
+        Some(advice) => rejection.with_detail(Detail::Advice(advice)),
+        None => rejection,
+    }
 }
 
 /// The gateway's token that a request shows at an anonymous route. An invalid one counts too, or a task would lose its duties by
