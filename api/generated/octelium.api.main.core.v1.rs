@@ -18672,7 +18672,7 @@ pub mod cluster_config {
             /// Where in the world they come from.
             #[prost(message, optional, tag = "1")]
             pub geolocation: ::core::option::Option<authentication::Geolocation>,
-            /// Lets people make API keys for themselves in the portal, which last this long; at most 730 days. Default: they can't.
+            /// Lets people make API keys for themselves, which last this long or less; at most 730 days. Default: they can't.
             #[prost(message, optional, tag = "10000")]
             pub personal_key_duration: ::core::option::Option<
                 super::super::super::super::meta::v1::Duration,

@@ -908,6 +908,275 @@ impl ::prost::Name for ImportedKeyResult {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreatePersonalKeyRequest {
+    /// What the caller calls it: 1 to 100 bytes without `/`, which name no other key of theirs.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The names of 1 to 64 public Services that the caller may use. The key works nowhere else.
+    #[prost(string, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The one of the caller's teams that it works for, and that pays. Default: for each request, the first that has the Service.
+    #[prost(string, tag = "3")]
+    pub team: ::prost::alloc::string::String,
+    /// The one of the caller's Groups that pays for its calls to models. Default: the User's payer.
+    #[prost(string, tag = "4")]
+    pub payer: ::prost::alloc::string::String,
+    /// How long it lasts. Default, and at most: the ClusterConfig's `personalKeyDuration`.
+    #[prost(message, optional, tag = "5")]
+    pub duration: ::core::option::Option<super::super::api::main::meta::v1::Duration>,
+}
+impl ::prost::Name for CreatePersonalKeyRequest {
+    const NAME: &'static str = "CreatePersonalKeyRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CreatePersonalKeyRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CreatePersonalKeyRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreatePersonalKeyResponse {
+    /// With its snippets.
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<OwnKey>,
+    /// What callers send as `Authorization: Bearer TOKEN`. No call returns it again.
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+}
+impl ::prost::Name for CreatePersonalKeyResponse {
+    const NAME: &'static str = "CreatePersonalKeyResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.CreatePersonalKeyResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.CreatePersonalKeyResponse".into()
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOwnKeysRequest {}
+impl ::prost::Name for ListOwnKeysRequest {
+    const NAME: &'static str = "ListOwnKeysRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOwnKeysRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOwnKeysRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOwnKeysResponse {
+    /// At most 1 000, without snippets.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<OwnKey>,
+    /// Whether the caller has more.
+    #[prost(bool, tag = "2")]
+    pub is_truncated: bool,
+}
+impl ::prost::Name for ListOwnKeysResponse {
+    const NAME: &'static str = "ListOwnKeysResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.ListOwnKeysResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.ListOwnKeysResponse".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOwnKeyRequest {
+    /// The key's `name`, `credential` or `uid`. It must fit only one of the caller's keys.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for GetOwnKeyRequest {
+    const NAME: &'static str = "GetOwnKeyRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.GetOwnKeyRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.GetOwnKeyRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeOwnKeyRequest {
+    /// As in GetOwnKeyRequest.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+impl ::prost::Name for RevokeOwnKeyRequest {
+    const NAME: &'static str = "RevokeOwnKeyRequest";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RevokeOwnKeyRequest".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RevokeOwnKeyRequest".into()
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RevokeOwnKeyResponse {
+    /// As it was before.
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<OwnKey>,
+    /// Whether it is gone. Otherwise its Credential stays without a token, with its Budgets and its lock.
+    #[prost(bool, tag = "2")]
+    pub is_deleted: bool,
+}
+impl ::prost::Name for RevokeOwnKeyResponse {
+    const NAME: &'static str = "RevokeOwnKeyResponse";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.RevokeOwnKeyResponse".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.RevokeOwnKeyResponse".into()
+    }
+}
+/// An API key that acts as the caller.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OwnKey {
+    /// What the person has called it, or else the name of its Credential.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The name of its Credential, which usage and access records show.
+    #[prost(string, tag = "2")]
+    pub credential: ::prost::alloc::string::String,
+    /// The uid of its Credential.
+    #[prost(string, tag = "3")]
+    pub uid: ::prost::alloc::string::String,
+    /// Whether the person has made it. Otherwise it was issued to them.
+    #[prost(bool, tag = "4")]
+    pub is_personal: bool,
+    /// Whether it works.
+    #[prost(enumeration = "own_key::State", tag = "5")]
+    pub state: i32,
+    /// What it may call.
+    #[prost(message, optional, tag = "6")]
+    pub access: ::core::option::Option<super::super::api::main::user::v1::KeyAccess>,
+    /// The one team that it works for, if any.
+    #[prost(string, tag = "7")]
+    pub team: ::prost::alloc::string::String,
+    /// The Group that it names to pay, while the person is in that.
+    #[prost(string, tag = "8")]
+    pub payer: ::prost::alloc::string::String,
+    /// Its own rate limit, like `100/minute`, if it has one.
+    #[prost(string, tag = "9")]
+    pub rate_limit: ::prost::alloc::string::String,
+    /// When it was made.
+    #[prost(message, optional, tag = "10")]
+    pub created_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// When it stops working.
+    #[prost(message, optional, tag = "11")]
+    pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// When a request last showed it. That is recorded up to an hour later.
+    #[prost(message, optional, tag = "12")]
+    pub last_used_at: ::core::option::Option<::prost_types::Timestamp>,
+    /// For the first 4 of its Services.
+    #[prost(message, repeated, tag = "13")]
+    pub snippets: ::prost::alloc::vec::Vec<Snippet>,
+}
+/// Nested message and enum types in `OwnKey`.
+pub mod own_key {
+    /// Whether a key works.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// Never returned.
+        Unset = 0,
+        /// It works.
+        Active = 1,
+        /// Its time is over.
+        Expired = 2,
+        /// It was revoked, or has had no token yet. An administrator can give it one.
+        NoToken = 3,
+        /// An administrator or a team's owner has locked it.
+        Locked = 4,
+        /// An administrator or a team's owner has disabled it.
+        Disabled = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unset => "STATE_UNSET",
+                Self::Active => "ACTIVE",
+                Self::Expired => "EXPIRED",
+                Self::NoToken => "NO_TOKEN",
+                Self::Locked => "LOCKED",
+                Self::Disabled => "DISABLED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSET" => Some(Self::Unset),
+                "ACTIVE" => Some(Self::Active),
+                "EXPIRED" => Some(Self::Expired),
+                "NO_TOKEN" => Some(Self::NoToken),
+                "LOCKED" => Some(Self::Locked),
+                "DISABLED" => Some(Self::Disabled),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for OwnKey {
+    const NAME: &'static str = "OwnKey";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.OwnKey".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.OwnKey".into()
+    }
+}
+/// Code that calls a Service when it is pasted. It reads the key from the variable `GW_KEY`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Snippet {
+    /// The name of the Service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// Such as `curl`, `openai-python` or `claude-code`.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Such as `OpenAI SDK for Python`.
+    #[prost(string, tag = "3")]
+    pub title: ::prost::alloc::string::String,
+    /// What to do with it. It may be empty.
+    #[prost(string, tag = "4")]
+    pub hint: ::prost::alloc::string::String,
+    /// The text to paste.
+    #[prost(string, tag = "5")]
+    pub code: ::prost::alloc::string::String,
+}
+impl ::prost::Name for Snippet {
+    const NAME: &'static str = "Snippet";
+    const PACKAGE: &'static str = "octelium.control.v1";
+    fn full_name() -> ::prost::alloc::string::String {
+        "octelium.control.v1.Snippet".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "/octelium.control.v1.Snippet".into()
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTeamMembersRequest {
     /// The name of the team's Namespace.
     #[prost(string, tag = "1")]
@@ -9279,6 +9548,36 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::ImportKeysResponse> {
             server::unimplemented()
         }
+        /// Makes a key that acts as the calling person. It needs no Policy, but the ClusterConfig's `personalKeyDuration`, and a log-in from
+        /// the last 10 minutes. Without those, the reason in its ErrorInfo is NOT_OFFERED or PROOF_NEEDED.
+        fn create_personal_key<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::CreatePersonalKeyRequest>,
+        ) -> ResponseFuture<'f, super::CreatePersonalKeyResponse> {
+            server::unimplemented()
+        }
+        /// Lists the API keys of the caller's User, also those that were issued to it. It needs no Policy, and no key may call it.
+        fn list_own_keys<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::ListOwnKeysRequest>,
+        ) -> ResponseFuture<'f, super::ListOwnKeysResponse> {
+            server::unimplemented()
+        }
+        /// Returns one of them, with code that uses it.
+        fn get_own_key<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::GetOwnKeyRequest>,
+        ) -> ResponseFuture<'f, super::OwnKey> {
+            server::unimplemented()
+        }
+        /// Ends all tokens of one of the calling person's keys. A personal key is also deleted, unless it is locked, disabled or owned by
+        /// Kubernetes. It needs no Policy.
+        fn revoke_own_key<'s: 'f, 'f>(
+            &'s self,
+            _: tonic::Request<super::RevokeOwnKeyRequest>,
+        ) -> ResponseFuture<'f, super::RevokeOwnKeyResponse> {
+            server::unimplemented()
+        }
         /// Loads a table of models over the built-in one, for the whole cluster. It replaces the one that was loaded before.
         fn load_prices<'s: 'f, 'f>(
             &'s self,
@@ -9665,6 +9964,24 @@ pub mod control_service_server {
                 }
                 "/octelium.control.v1.ControlService/ImportKeys" => {
                     incoming.unary(self, |service, request| service.import_keys(request))
+                }
+                "/octelium.control.v1.ControlService/CreatePersonalKey" => {
+                    incoming
+                        .unary(
+                            self,
+                            |service, request| service.create_personal_key(request),
+                        )
+                }
+                "/octelium.control.v1.ControlService/ListOwnKeys" => {
+                    incoming
+                        .unary(self, |service, request| service.list_own_keys(request))
+                }
+                "/octelium.control.v1.ControlService/GetOwnKey" => {
+                    incoming.unary(self, |service, request| service.get_own_key(request))
+                }
+                "/octelium.control.v1.ControlService/RevokeOwnKey" => {
+                    incoming
+                        .unary(self, |service, request| service.revoke_own_key(request))
                 }
                 "/octelium.control.v1.ControlService/LoadPrices" => {
                     incoming.unary(self, |service, request| service.load_prices(request))

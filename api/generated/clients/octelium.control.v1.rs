@@ -1203,6 +1203,112 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
+        /// Makes a key that acts as the calling person. It needs no Policy, but the ClusterConfig's `personalKeyDuration`, and a log-in from
+        /// the last 10 minutes. Without those, the reason in its ErrorInfo is NOT_OFFERED or PROOF_NEEDED.
+        pub fn create_personal_key(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::CreatePersonalKeyRequest,
+            >,
+        ) -> ResponseFuture<
+            '_,
+            crate::pb::octelium::control::v1::CreatePersonalKeyResponse,
+        > {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::CreatePersonalKeyRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::CreatePersonalKeyResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/CreatePersonalKey",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// Lists the API keys of the caller's User, also those that were issued to it. It needs no Policy, and no key may call it.
+        pub fn list_own_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::ListOwnKeysRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::ListOwnKeysResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::ListOwnKeysRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::ListOwnKeysResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/ListOwnKeys",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// Returns one of them, with code that uses it.
+        pub fn get_own_key(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::GetOwnKeyRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::OwnKey> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::GetOwnKeyRequest,
+                >,
+            ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::OwnKey> {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/GetOwnKey",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
+        /// Ends all tokens of one of the calling person's keys. A personal key is also deleted, unless it is locked, disabled or owned by
+        /// Kubernetes. It needs no Policy.
+        pub fn revoke_own_key(
+            &mut self,
+            request: impl tonic::IntoRequest<
+                crate::pb::octelium::control::v1::RevokeOwnKeyRequest,
+            >,
+        ) -> ResponseFuture<'_, crate::pb::octelium::control::v1::RevokeOwnKeyResponse> {
+            fn call(
+                grpc: &mut dyn client::Unary,
+                request: tonic::Request<
+                    crate::pb::octelium::control::v1::RevokeOwnKeyRequest,
+                >,
+            ) -> ResponseFuture<
+                '_,
+                crate::pb::octelium::control::v1::RevokeOwnKeyResponse,
+            > {
+                client::decode(
+                    grpc
+                        .call(
+                            "/octelium.control.v1.ControlService/RevokeOwnKey",
+                            client::encode(request),
+                        ),
+                )
+            }
+            call(&mut self.0, request.into_request())
+        }
         /// Loads a table of models over the built-in one, for the whole cluster. It replaces the one that was loaded before.
         pub fn load_prices(
             &mut self,

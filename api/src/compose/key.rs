@@ -12,6 +12,16 @@ use crate::{
     user::KeyAccess,
 };
 
+/// What the stored name of every personal key begins with.
+pub const PERSONAL_PREFIX: &str = "personal-";
+/// The command that lets people make their own keys.
+pub const SWITCH_ON: &str = "octeliumctl set clusterconfig --personal-keys 90d";
+
+/// What a person is told who can't.
+pub fn personal_keys_off() -> String {
+    format!("personal keys are off in this cluster; ask an administrator to run `{SWITCH_ON}`")
+}
+
 /// What a key needs in order to use these Services: they, and those behind their tools from an API, as far as `known` has them.
 pub fn grants_for(services: &[String], known: &[Object]) -> Vec<String> {
     let mut grants = services.to_vec();
@@ -93,7 +103,19 @@ pub fn is_imported(key: &Credential) -> bool {
     key.status.as_ref().is_some_and(|status| !status.token_id.is_empty() && status.token_id == status.imported_token_id)
 }
 
-/// The Services that a person has chosen for a key in the portal.
+/// What its owner has called a personal key.
+pub fn given_name(key: &Credential) -> Option<&str> {
+    let is_personal = key.status.as_ref().is_some_and(|status| !status.scopes.is_empty());
+    Some(key.metadata.as_ref()?.display_name.as_str()).filter(|name| is_personal && !name.is_empty())
+}
+
+/// What its holder calls a key: its display name, or else its stored name.
+pub fn called(key: &Credential) -> &str {
+    let Some(metadata) = &key.metadata else { return "" };
+    if metadata.display_name.is_empty() { &metadata.name } else { &metadata.display_name }
+}
+
+/// The Services that a person has chosen for a personal key.
 pub fn personal_services(key: &Credential) -> Vec<String> {
     use core::scope::{Service, Type, service};
     let name_of = |scope: &core::Scope| match &scope.r#type {

@@ -55,6 +55,7 @@ pub use self::{
     issuers::{Asserted, KubernetesApi, TokenRefusal},
     offers::{OwnAuthority, Protocol},
     passkeys::Challenge,
+    personal_keys::{Namesake, Revoked},
     provider::{Attempt, Begin, Finished, ProviderResponse},
     refusal::{Reason, Refusal},
 };

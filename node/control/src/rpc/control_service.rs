@@ -454,6 +454,38 @@ serve!(impl ControlService for ControlApi {
         Ok(Response::new(import::keys(&self.0, &actor, request.into_inner()).await?))
     }
 
+    async fn create_personal_key(
+        &self,
+        request: Request<api::CreatePersonalKeyRequest>,
+    ) -> Result<Response<api::CreatePersonalKeyResponse>, Status> {
+        let actor = actor(&request, SERVICE, "CreatePersonalKey")?;
+        Logins(self.0.clone()).create_personal_key(&actor, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn list_own_keys(
+        &self,
+        request: Request<api::ListOwnKeysRequest>,
+    ) -> Result<Response<api::ListOwnKeysResponse>, Status> {
+        let actor = actor(&request, SERVICE, "ListOwnKeys")?;
+        Logins(self.0.clone()).list_own_keys(&actor).await.map(Response::new)
+    }
+
+    async fn get_own_key(
+        &self,
+        request: Request<api::GetOwnKeyRequest>,
+    ) -> Result<Response<api::OwnKey>, Status> {
+        let actor = actor(&request, SERVICE, "GetOwnKey")?;
+        Logins(self.0.clone()).get_own_key(&actor, &request.get_ref().name).await.map(Response::new)
+    }
+
+    async fn revoke_own_key(
+        &self,
+        request: Request<api::RevokeOwnKeyRequest>,
+    ) -> Result<Response<api::RevokeOwnKeyResponse>, Status> {
+        let actor = actor(&request, SERVICE, "RevokeOwnKey")?;
+        Logins(self.0.clone()).revoke_own_key(&actor, &request.get_ref().name).await.map(Response::new)
+    }
+
     async fn load_prices(
         &self,
         request: Request<api::LoadPricesRequest>,

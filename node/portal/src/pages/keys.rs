@@ -5,13 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use askama::Template;
 use octelium_actors::{router::Access, sessions::SessionEntry};
 use octelium_api::{
-    compose::key::{access, personal_services},
-    core::Credential,
-    edition::Edition,
-    name,
-    team::Team,
+    compose::key::{SWITCH_ON, services_in_words},
+    control::{CreatePersonalKeyRequest, OwnKey, own_key::State},
 };
-use octelium_control::login::{Reason, Refusal};
+use octelium_control::login::{Namesake, Reason, Refusal};
 
 use super::factors::prove_first;
 use crate::{
@@ -32,6 +29,10 @@ const SEARCH_WORDS_MAX: usize = 32;
 struct Keys {
     frame: Frame,
     rows: Vec<Row>,
+    /// Without own views, a row has only what it takes to revoke the key.
+    shows_details: bool,
+    /// The command that lets people make keys.
+    switch_on: &'static str,
     /// How long a new key lasts; `None` if people can't make any.
     life: Option<String>,
     needs_proof: bool,
@@ -54,9 +55,13 @@ struct Keys {
 struct Row {
     name: String,
     label: String,
-    /// Empty for a key that an administrator made.
-    services: String,
-    /// Its scope and grants, in words.
+    is_personal: bool,
+    /// Why it doesn't work; empty if it does.
+    state: &'static str,
+    has_token: bool,
+    /// What its button says.
+    verb: &'static str,
+    /// Its Services, or its scope and grants, in words.
     access: String,
     /// Empty unless the key names a Group that the person is in.
     payer: String,
@@ -68,21 +73,29 @@ struct Row {
     expires: String,
 }
 
-fn row(key: Credential, session: &SessionEntry, edition: Edition, now: i64) -> Row {
-    let services = personal_services(&key);
-    let access = access(&key, edition).as_ref().map(words::key_access).unwrap_or_default();
-    let (metadata, status) = (key.metadata.unwrap_or_default(), key.status.unwrap_or_default());
-    let spec = key.spec.unwrap_or_default();
+fn row(key: OwnKey, now: i64) -> Row {
+    let state = match key.state() {
+        State::Unset | State::Active => "",
+        State::Expired => "Expired",
+        State::NoToken => "No token",
+        State::Locked => "Locked",
+        State::Disabled => "Disabled",
+    };
+    let has_token = key.state() != State::NoToken;
+    let access = key.access.unwrap_or_default();
     Row {
-        payer: session.user.group_names().find(|group| *group == spec.payer).unwrap_or_default().to_owned(),
-        services: Vec::from_iter(services.iter().map(|name| words::service(name))).join(", "),
-        access,
-        label: if metadata.display_name.is_empty() { metadata.name.clone() } else { metadata.display_name },
-        name: metadata.name,
-        team: spec.team,
-        rate: spec.rate_limit,
-        used: words::used(status.last_used_at.map(|at| at.seconds), now),
-        expires: words::when(spec.expires_at.map(|at| at.seconds), now),
+        name: key.credential,
+        label: key.name,
+        is_personal: key.is_personal,
+        state,
+        has_token,
+        verb: if key.is_personal { "Delete" } else { "Revoke" },
+        access: if key.is_personal { services_in_words(&access.services) } else { words::key_access(&access) },
+        payer: key.payer,
+        team: key.team,
+        rate: key.rate_limit,
+        used: words::used(key.last_used_at.map(|at| at.seconds), now),
+        expires: words::when(key.expires_at.map(|at| at.seconds), now),
     }
 }
 
@@ -108,12 +121,9 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<St
     let listed: BTreeSet<_> = found.take(CHOICES_MAX).chain(names.filter(|name| **name == chosen)).collect();
     let page = Keys {
         frame: Frame::tab(visit, "Keys", PATH),
-        rows: visit
-            .logins
-            .keys(session)
-            .into_iter()
-            .map(|key| row(key, session, visit.logins.edition(), now))
-            .collect(),
+        rows: visit.logins.own_keys(session).keys.into_iter().map(|key| row(key, now)).collect(),
+        shows_details: visit.logins.has_own_views(),
+        switch_on: SWITCH_ON,
         life: visit.logins.personal_key_life().map(|life| words::span(life.as_secs())),
         needs_proof: !visit.has_recent_proof(session),
         services: listed.into_iter().map(|name| (name.clone(), words::service(name).to_owned())).collect(),
@@ -139,7 +149,6 @@ pub(crate) async fn create(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()?.filter(|session| visit.has_recent_proof(session)) else {
         return prove_first(visit, PATH);
     };
-    // Only listed Services: a scope for the API's Namespace would give a key more than the page shows.
     let (choices, asked) =
         (choices(visit, &session).await?, visit.fields("service").collect::<std::collections::HashSet<_>>());
     let services: Vec<&str> =
@@ -148,30 +157,22 @@ pub(crate) async fn create(visit: &mut Visit) -> Outcome {
         visit.refusal = Some(Reason::NothingChosen.because("the form names no Service that the person may use"));
         return page(visit, &session, None).await;
     }
-    let team = visit.field("team");
-    let problem = session.principal.teams().find(|own| own.name == team).and_then(|team| out_of_reach(team, &services));
-    let made = match problem {
+    let request = CreatePersonalKeyRequest {
+        name: visit.field("label"),
+        services: services.iter().map(|service| (*service).to_owned()).collect(),
+        team: visit.field("team"),
+        payer: visit.field("payer"),
+        duration: None,
+    };
+    let made = match visit.logins.out_of_reach(&session, &request.team, &request.services) {
         Some(problem) => Err(problem),
-        None => Ok(visit
-            .logins
-            .create_key(&session, &visit.field("label"), &services, &visit.field("payer"), &team)
-            .await?),
+        None => Ok(visit.logins.create_key(&session, &request, Namesake::Allow).await?.1),
     };
     page(visit, &session, Some(made)).await
 }
 
-/// Says which of the Services a key for this team couldn't call.
-fn out_of_reach(team: Team<'_>, services: &[&str]) -> Option<String> {
-    let foreign = services.iter().find(|it| name::split_service(it).1 != team.name && team.share(it).is_none())?;
-    Some(format!(
-        "{} isn't shared with the team {}. Leave it out, or choose another team.",
-        words::service(foreign),
-        team.name
-    ))
-}
-
 pub(crate) async fn delete(visit: &mut Visit) -> Outcome {
     let Some(session) = visit.member()? else { return visit.continue_with(&Flow::to(PATH)) };
-    visit.logins.delete_key(&session, &visit.field("name")).await?;
+    visit.logins.revoke_key(&session, &visit.field("name")).await?;
     Ok(page::redirect(PATH))
 }

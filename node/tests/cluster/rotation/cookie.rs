@@ -5,11 +5,11 @@ use std::fs;
 use octelium_api::{
     Kind,
     control::{
-        GetRotationRequest, PrepareRotationRequest, StartRotationRequest,
+        CreatePersonalKeyRequest, GetRotationRequest, PrepareRotationRequest, StartRotationRequest,
         rotation::{Key, Step},
     },
 };
-use octelium_control::login::Reason;
+use octelium_control::login::{Namesake, Reason};
 use octelium_tokens::browser::LOGIN_COOKIE;
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -95,7 +95,8 @@ async fn a_stolen_cookie_ends_at_the_switch_and_nothing_that_it_made_outlives_th
         assert!(page.next().is_some_and(|next| next.path() == "/login"), "{page:?}");
     }
     assert_eq!(post(&thief, "/oauth2/token", &poll).await.json()["error"], "expired_token");
-    let refusal = logins.create_key(&in_flight, "Mine", &["api.default"], "", "").await.unwrap_err();
+    let key_request = CreatePersonalKeyRequest { services: vec!["api".to_owned()], ..Default::default() };
+    let refusal = logins.create_key(&in_flight, &key_request, Namesake::Allow).await.unwrap_err();
     assert_eq!(refusal.reason, Reason::SessionEnded, "{refusal}");
 
     // A log-in of this time may still come from the thief, so it vouches for nothing either.
@@ -109,7 +110,7 @@ async fn a_stolen_cookie_ends_at_the_switch_and_nothing_that_it_made_outlives_th
     fs::remove_dir(&obstacle).unwrap();
     until("the rotation's end", async || (step().await == Step::Done).then_some(())).await;
     assert_eq!([status(&thief).await, status(&meanwhile).await, cluster.call(&with_key).await.status], [401; 3]);
-    let refusal = logins.create_key(&in_flight, "Mine", &["api.default"], "", "").await.unwrap_err();
+    let refusal = logins.create_key(&in_flight, &key_request, Namesake::Allow).await.unwrap_err();
     assert_eq!(refusal.reason, Reason::SessionEnded, "{refusal}");
     assert!(sessions_of(&root, "alice").await.is_empty());
     let alice = office.logged_in("alice").await;

@@ -49,6 +49,7 @@ pub(super) fn need(method: Grpc<'_>) -> Option<Need> {
         (USER, "GetStatus") => Need::Own,
         (CONTROL, "ListBalances") => Need::Own,
         (CONTROL, "ListOfferedModels") => Need::Person,
+        (CONTROL, "CreatePersonalKey" | "ListOwnKeys" | "GetOwnKey" | "RevokeOwnKey") => Need::Person,
         (
             CONTROL,
             "GetTraffic" | "ListServiceHealth" | "ListTargets" | "ListRateLimits" | "GetCacheStats" | "ListPrices"

@@ -43,6 +43,12 @@ pub fn quoted(text: &str) -> String {
     word + "'"
 }
 
+/// The model that is `asked` for, or else the first that is known to chat.
+pub fn example<'a>(models: &'a [OfferedModel], asked: &str) -> Option<&'a OfferedModel> {
+    let usable = models.iter().filter(|model| model.mode() != ModelMode::Other && can_name(&model.name));
+    usable.min_by_key(|model| (model.name != asked, model.mode() == ModelMode::Embedding, model.price.is_none()))
+}
+
 /// A string of JSON, which Python, JavaScript and TOML read alike.
 fn string(text: &str) -> String {
     Value::from(text).to_string()
