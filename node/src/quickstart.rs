@@ -146,7 +146,9 @@ async fn start_and_explain(mut options: Options) -> Result<Vec<Node>> {
         Some(apply_files(node).await? + Box::pin(login::create(node, &home)).await.context("setting up the log-in")?)
     };
     let client = client(node, &home).await?;
-    let login = login::explain(node, &home, port) + &Box::pin(console::explain(node, &config.data_dir)).await;
+    let login = login::explain(node, &home, port)
+        + &login::offer_personal_keys(node)
+        + &Box::pin(console::explain(node, &config.data_dir)).await;
     if options.ai {
         let screen = Box::pin(ai::start(node, &config, &home, options.ai_url.as_deref())).await?;
         explain_ai(&config, &home, &screen, &login, made.is_some());

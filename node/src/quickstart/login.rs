@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use octelium_api::{
     Kind, Object,
     clients::octelium::api::main::core::v1::main_service_client::MainServiceClient,
+    compose::key::SWITCH_ON,
     core::{ClusterConfig, Credential, GenerateCredentialTokenRequest, credential, credential_token},
     meta::{Metadata, ObjectReference},
     name,
@@ -92,6 +93,14 @@ pub fn explain(node: &Node, home: &Path, port: u16) -> String {
         ca = node.ca_file.display(),
         command = import_command(&node.ca_file).unwrap_or_default(),
     )
+}
+
+/// What to print while they are off, as a comment too.
+pub fn offer_personal_keys(node: &Node) -> String {
+    match node.control.logins().personal_key_life() {
+        Some(_) => String::new(),
+        None => format!("  # to let people make their own keys: {SWITCH_ON}\n"),
+    }
 }
 
 /// For Chrome on Linux, if it has made its database. Making one in the older place would hide that in the newer.

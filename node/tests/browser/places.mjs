@@ -37,6 +37,8 @@ try {
   await shows(admin, "Fullest budgets");
   await follow(admin, "Keys");
   await shows(admin, "The costliest keys");
+  await admin.goto(`${PORTAL}/console/personal-keys`);
+  await shows(admin, "People make their own keys");
   await admin.getByRole("searchbox", { name: "Search everything" }).fill("pay");
   await admin.keyboard.press("Enter");
   await shows(admin, "Teams and Namespaces");

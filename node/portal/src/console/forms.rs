@@ -25,6 +25,7 @@ pub mod members;
 pub mod notifier;
 mod page;
 pub mod parts;
+pub mod personal_keys;
 pub mod picker;
 mod place;
 pub mod provider;
@@ -42,13 +43,14 @@ use octelium_api::Kind;
 
 use super::{Console, chart::Html};
 
-/// A button's text and path, and what the visitor must be able to create.
+/// A button's text and path, and what the visitor must be able to create or change.
 type Task = (&'static str, &'static str, Kind);
 
 const PROVIDER: Task = ("Add a provider", "/console/provider", Kind::Service);
 const MODEL: Task = ("Add a model", "/console/model", Kind::Service);
 const INVITE: Task = ("Invite a person", "/console/invite", Kind::Credential);
 const KEY: Task = ("Create a key", "/console/new-key", Kind::Credential);
+const PERSONAL_KEYS: Task = ("Personal keys", "/console/personal-keys", Kind::ClusterConfig);
 const BUDGET: Task = ("Set a budget", "/console/budget", Kind::Budget);
 const PUBLISH: Task = ("Publish an API", "/console/publish", Kind::Service);
 const EGRESS: Task = ("Allow hosts for sandboxes", "/console/egress", Kind::Service);
@@ -76,13 +78,14 @@ pub(crate) async fn buttons(console: &Console) -> Html {
             "providers" => &[SIGN_ON],
             _ => &[INVITE, KEY, GROUP, SIGN_ON],
         },
-        "/console/keys" => &[KEY],
+        "/console/keys" => &[KEY, PERSONAL_KEYS],
         "/console/teams" => &[TEAM],
         "/console/models" => &[PROVIDER, MODEL, MCP, BUDGET],
         "/console/services" => &[PUBLISH, PROVIDER, MCP, EGRESS],
         _ => &[],
     };
-    let questions: Vec<_> = all.iter().map(|(.., kind)| ("create", *kind, "")).collect();
+    let verb = |kind: Kind| if kind == Kind::ClusterConfig { "update" } else { "create" };
+    let questions: Vec<_> = all.iter().map(|(.., kind)| (verb(*kind), *kind, "")).collect();
     let answers = console.permissions(&questions).await;
     let tasks: Vec<_> = all.iter().zip(answers).filter_map(|(task, may)| may.then_some(*task)).collect();
     if tasks.is_empty() {

@@ -67,6 +67,8 @@ routes! {
     POST "/console/invite" in "/console/people" => forms::invite::answer,
     GET "/console/new-key" in "/console/keys" => forms::key::create,
     POST "/console/new-key" in "/console/keys" => forms::key::create,
+    GET "/console/personal-keys" in "/console/keys" => forms::personal_keys::answer,
+    POST "/console/personal-keys" in "/console/keys" => forms::personal_keys::answer,
     GET "/console/key-scope" in "/console/keys" => forms::key::scope::change,
     POST "/console/key-scope" in "/console/keys" => forms::key::scope::change,
     GET "/console/rotate-key" in "/console/keys" => forms::key::rotate,

@@ -43,6 +43,14 @@ static STEPS: [Step; 3] = [
     },
 ];
 
+/// A setting completes this one, and no resource.
+static PERSONAL_KEYS: Step = Step {
+    title: "Let people make their own keys",
+    text: "Then nobody has to ask you for one.",
+    links: &[("Turn on personal keys", "/console/personal-keys")],
+    kinds: &[],
+};
+
 #[derive(Template)]
 #[template(path = "console/first_steps.html")]
 struct FirstSteps {
@@ -59,8 +67,17 @@ pub async fn of(console: &Console) -> Html {
     for step in &STEPS {
         asking.push(if_due(console, step));
     }
-    let steps: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
+    let mut steps: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
+    if lacks_personal_keys(console).await {
+        steps.push(&PERSONAL_KEYS);
+    }
     if steps.is_empty() { Html::default() } else { Html::of(&FirstSteps { steps }) }
+}
+
+async fn lacks_personal_keys(console: &Console) -> bool {
+    console.logins.personal_key_life().is_none()
+        && console.may_write("update", Kind::ClusterConfig, "").await
+        && console.first(Kind::User, LISTED_MAX).await.len() < LISTED_MAX as usize
 }
 
 async fn if_due(console: &Console, step: &'static Step) -> Option<&'static Step> {

@@ -3,7 +3,7 @@
 use octelium_actors::login::last_used_unix;
 use octelium_api::{
     Object,
-    compose::key::access,
+    compose::key::{access, given_name},
     core::{Credential, Session, User, credential, session, user},
     edition::Edition,
     login,
@@ -131,6 +131,7 @@ impl Row {
     pub fn key(key: Credential, edition: Edition, now: i64) -> Self {
         use credential::spec::Type;
         let access = access(&key, edition).map(|access| words::key_access(&access));
+        let given = given_name(&key).map(|name| format!("“{}” of ", cut(name, 100))).unwrap_or_default();
         let (metadata, spec) = (key.metadata.unwrap_or_default(), key.spec.unwrap_or_default());
         let status = key.status.unwrap_or_default();
         let expires = [spec.expires_at, status.token_expires_at].into_iter().flatten().map(|at| at.seconds).min();
@@ -151,10 +152,11 @@ impl Row {
             state: match () {
                 () if status.is_locked => LOCKED,
                 () if spec.is_disabled => DISABLED,
+                () if spec.r#type() == Type::ApiKey && status.token_id.is_empty() => state("", "No token"),
                 () if expires.is_some_and(|at| at <= now) => EXPIRED,
                 () => ACTIVE,
             },
-            about: access.map(|access| format!("{} · {}", spec.user, cut(&access, 200))).unwrap_or(spec.user),
+            about: access.map(|access| format!("{given}{} · {}", spec.user, cut(&access, 200))).unwrap_or(spec.user),
             is_locked: status.is_locked,
             fixed: fixed(&metadata),
             name: metadata.name,

@@ -2,7 +2,7 @@
 
 use octelium_api::{
     Kind, Object,
-    compose::key::{access, is_imported, scope_in_words},
+    compose::key::{access, given_name, is_imported, scope_in_words},
     core::credential::spec::Type,
     name,
 };
@@ -17,8 +17,10 @@ pub(crate) async fn show(console: &Console) -> Outcome {
         let edition = console.logins.edition();
         let access = access(&key, edition);
         let origin = is_imported(&key).then(|| Link::plain("Imported from another gateway. It administers nothing."));
+        let given = given_name(&key).map(Link::plain);
         let Row { cells: [kind, used, expires], state, .. } = Row::key(key, edition, console.now_unix());
         profile.state = Some(state);
+        profile.fact("Personal name", given);
         profile.fact("Type", [Link::plain(&kind)]);
         profile.fact("Origin", origin);
         profile.fact("Description", [Link::plain(&cut(&metadata.description, 2000))]);
