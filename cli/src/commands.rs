@@ -275,7 +275,7 @@ impl Command {
         match self {
             Self::Version(_) | Self::Completion(_) | Self::Config(_) | Self::Explain(_) => false,
             Self::Operate(operate::Command::Finish(operate::Finish::Sandbox { .. })) => false,
-            Self::Import(arguments) => arguments.migration().is_some(),
+            Self::Import(arguments) => arguments.needs_cluster(),
             Self::Mcp(arguments) => arguments.serve().is_none(),
             Self::Check(arguments) => arguments.ingress().is_none(),
             _ => true,
@@ -340,7 +340,7 @@ async fn dispatch(arguments: &Arguments) -> anyhow::Result<()> {
         // Only the command line is written to config.yaml, never the environment.
         Command::Config(of_config) => return clusters::run(&arguments.given, of_config).await,
         Command::Explain(arguments) => return explain::run(arguments),
-        Command::Import(arguments) if arguments.migration().is_none() => {
+        Command::Import(arguments) if !arguments.needs_cluster() => {
             let current = Box::pin(names::current_service(&flags, arguments.updated_service())).await;
             let is_team = Box::pin(names::is_team(&flags, arguments.possible_team())).await;
             let features = match arguments.is_of_litellm() {
@@ -405,6 +405,9 @@ async fn command(
         Command::Test(arguments) => differs = Box::pin(test::run(cluster, arguments, manifests)).await?,
         Command::Import(arguments) if let Some(migration) = arguments.migration() => {
             Box::pin(migrate::run(cluster, &migration)).await?;
+        }
+        Command::Import(arguments) if let Some(keys) = arguments.keys() => {
+            Box::pin(migrate::keys::run(cluster, keys)).await?;
         }
         Command::Describe(arguments) => Box::pin(describe::run(cluster, arguments)).await?,
         Command::Apply(arguments) => Box::pin(apply::run(cluster, arguments, manifests.documents)).await?,

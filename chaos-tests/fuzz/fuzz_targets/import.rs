@@ -12,6 +12,13 @@ mod commands {
     pub mod mcp {
         pub mod config;
     }
+    /// It needs a cluster, so only its place on the command line is here.
+    pub mod migrate {
+        pub mod keys {
+            #[derive(Debug, clap::Args)]
+            pub struct Arguments {}
+        }
+    }
 }
 
 mod input {

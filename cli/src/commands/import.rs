@@ -1,5 +1,5 @@
 //! `import`: turns another program's configuration, or an OpenAPI document, into a manifest or the chart's values. It needs no cluster,
-//! except for a whole [`installation`] of LiteLLM.
+//! except for a whole [`installation`] of LiteLLM, and for keys.
 
 mod ingress_nginx;
 pub mod kubernetes;
@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 pub use self::litellm::installation;
 use self::{installation::Migration, secrets::Secrets, service::Callers};
+use super::migrate;
 use crate::{UsageError, output};
 
 /// What to import.
@@ -43,6 +44,17 @@ impl Arguments {
             name,
             callers,
         })
+    }
+
+    /// The table of keys, if it imports one.
+    pub fn keys(&self) -> Option<&migrate::keys::Arguments> {
+        let Source::Keys(keys) = &self.source else { return None };
+        Some(keys.as_ref()).filter(|_| !self.team)
+    }
+
+    /// Whether it changes the cluster, and doesn't only print.
+    pub fn needs_cluster(&self) -> bool {
+        self.migration().is_some() || self.keys().is_some()
     }
 
     /// Whether it reads LiteLLM's file, whose manifest depends on the cluster's [`Features`].
@@ -82,6 +94,8 @@ enum Source {
     Service(Box<Format>),
     /// Print the chart's values that replace a cluster's ingress-nginx, from the output of `kubectl get`
     IngressNginx(ingress_nginx::Arguments),
+    /// Import the API keys that another gateway has issued, from a CSV file
+    Keys(Box<migrate::keys::Arguments>),
 }
 
 /// What becomes a Service.
@@ -183,6 +197,7 @@ pub fn run(
             return Err(UsageError("--team: classes belong to no team".into()).into());
         }
         Source::IngressNginx(arguments) => return ingress_nginx::run(arguments),
+        Source::Keys(_) => return Err(UsageError("--team: end the names of a team's keys with .TEAM".into()).into()),
     };
     let (Format::Litellm { file: Some(file), name, callers, .. }
     | Format::Mcp { file, name, callers, .. }

@@ -1,6 +1,7 @@
-//! `import litellm` with `--url` or `--keys`: reads an installation whole, and only then changes the cluster.
+//! `import litellm` with `--url` or `--keys`: reads an installation whole, and only then changes the cluster. So does [`keys`].
 
 mod client;
+pub mod keys;
 mod proxy;
 mod transaction;
 

@@ -132,6 +132,7 @@ mod mcp {
     mod sessions;
 }
 mod migration {
+    mod csv;
     mod dialect;
     mod importer;
     pub mod keys;

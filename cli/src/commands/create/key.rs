@@ -1,6 +1,6 @@
 //! `create key` and `rotate key`. An API key is a Credential of type API_KEY.
 
-mod existing;
+pub mod existing;
 mod grant;
 pub mod trial;
 

@@ -33,23 +33,28 @@ pub fn read(name: &str, file: Option<&Path>, sha256: Option<&str>) -> anyhow::Re
 fn digest_of_file(path: &Path) -> anyhow::Result<String> {
     let bytes = input::read(path, FILE_BYTES_MAX)?;
     let key = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+    Ok(digest_of(key).map_err(|problem| UsageError(format!("--from-file: {problem}")))?)
+}
+
+/// Its SHA-256 in hexadecimal, or why it could never work.
+pub fn digest_of(key: &[u8]) -> Result<String, String> {
     if !imported_key::has_form(key) {
-        bail!(UsageError(format!(
-            "--from-file: expected one key of {} to {} ASCII characters, without spaces, `,`, `;` or `\"`, and no JWT",
+        return Err(format!(
+            "expected one key of {} to {} ASCII characters, without spaces, `,`, `;` or `\"`, and no JWT",
             CHARS.start(),
             CHARS.end()
-        )));
+        ));
     }
     Ok(Vec::from_iter(digest(&SHA256, key).as_ref().iter().map(|byte| format!("{byte:02x}"))).concat())
 }
 
 /// Whether its Credential has it already. It fails if the import would.
-pub async fn is_present(cluster: &mut Cluster, key: &ImportedKey) -> anyhow::Result<bool> {
+pub(super) async fn is_present(cluster: &mut Cluster, key: &ImportedKey) -> anyhow::Result<bool> {
     Ok(send(cluster, key, true).await? == State::Present)
 }
 
 /// Makes it the token of its Credential.
-pub async fn import(cluster: &mut Cluster, key: &ImportedKey) -> anyhow::Result<()> {
+pub(super) async fn import(cluster: &mut Cluster, key: &ImportedKey) -> anyhow::Result<()> {
     send(cluster, key, false).await.map(drop)
 }
 
