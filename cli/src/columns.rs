@@ -42,6 +42,7 @@ pub fn of(kind: Kind, wide: bool) -> Vec<&'static str> {
             "State",
             "Scope",
             "Grants",
+            "Personal Name",
         ],
         Kind::Policy => &["Name", "Rules", "Age", "Disabled"],
         Kind::Device => &["Name", "User", "State", "Age", "OS Type", "Hostname", "Locked"],
@@ -228,7 +229,9 @@ fn usual_cells(object: &Object, site: &Site, now: SystemTime) -> Vec<String> {
             let token = token_cells(&spec, &credential.status.clone().unwrap_or_default(), now);
             let access = key::access(credential, site.edition);
             let access = access.map(|it| [key::scope_in_words(&it), key::services_in_words(&it.grants)]);
-            [vec![name, spec.user, age, r#type, expires], token.into(), access.unwrap_or_default().into()].concat()
+            let given = vec![key::given_name(credential).unwrap_or_default().to_owned()];
+            [vec![name, spec.user, age, r#type, expires], token.into(), access.unwrap_or_default().into(), given]
+                .concat()
         }
         Object::Policy(policy) => {
             let spec = policy.spec.clone().unwrap_or_default();
@@ -310,7 +313,8 @@ fn token_cells(spec: &core::credential::Spec, status: &core::credential::Status,
     [remaining(early_end.as_ref(), now), remaining(old_end.as_ref(), now), last_use, state.to_owned()]
 }
 
-fn ago(at: Timestamp, now: SystemTime) -> String {
+/// Like `5m ago`.
+pub fn ago(at: Timestamp, now: SystemTime) -> String {
     // The node's clock may be a little ahead of this one.
     let seconds = u64::try_from(Timestamp::from(now).seconds - at.seconds).unwrap_or(0);
     format!("{} ago", span(Duration::from_secs(seconds)))

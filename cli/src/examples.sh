@@ -90,6 +90,8 @@ octeliumctl set config store-api --file openapi.yaml
 octeliumctl set key ci --budget 50/day --expire-in 180d
 # Let a key call another model
 octeliumctl set key ci models+=openai/gpt-5.4-mini
+# Let people make their own keys
+octeliumctl set clusterconfig --personal-keys 90d
 octeliumctl set clusterconfig spec.authenticator.enablePasskeyLogin=true
 octeliumctl unset route /admin --service site rate-limit
 octeliumctl delete route /admin --service site
@@ -111,6 +113,7 @@ octeliumctl rollback "$REVISION" --dry-run
 octeliumctl import litellm config.yaml > ai.yaml
 octeliumctl import mcp mcp.json --name tools > tools.yaml
 octeliumctl import openapi openapi.yaml --name store --upstream http://localhost:8000 --allow-group developers --shadow > store.yaml
+octeliumctl import keys keys.csv --service orders --expire-in 1y
 octeliumctl import ingress-nginx cluster.yaml > values.yaml
 octeliumctl propose exceptions store --since 7d > store.yaml
 

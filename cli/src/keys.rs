@@ -1,5 +1,8 @@
 //! API keys on the command line: the Credentials of type API_KEY.
 
+pub mod given_names;
+pub mod own;
+
 use octelium_api::{
     Kind, Object, compose,
     core::{ClusterConfig, Credential, credential::spec::Type},

@@ -38,7 +38,7 @@ pages! {
     guards prompts policies approvals marks why calls shadow upstreams upstream_credentials headers cors grpc rate_limiting cache responses plugins
     containers tunnels certificates troubleshooting administration automate changing console backups cluster records telemetry metrics rescue
     configuration octeliumctl explain access_record rotation litellm usage conversations teams review jwt api_to_tools openapi mirrors error_pages external_authorization own_models
-    prompt_caching self_service
+    prompt_caching self_service personal_keys
     gateway_api ingress_nginx install notifications frameworks ollama tasks imported_keys subscriptions editions to_a_server example_ai_gateway example_api_with_tools
     sandbox example_sandboxed_agent voice sell_an_api example_sell_an_api
 }

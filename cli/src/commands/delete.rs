@@ -17,7 +17,10 @@ use super::{
 use crate::{
     UsageError,
     exit::{self, Exit, Failures},
-    keys,
+    keys::{
+        self,
+        own::{self, Meant},
+    },
     kinds::{self, full_name},
     lockout::{self, Forced},
     manifests::{self, DotFiles},
@@ -41,6 +44,9 @@ pub struct Arguments {
     /// Delete the resources that this file, directory or `-` (stdin) describes, as one change. Repeatable
     #[arg(short, long, value_name = "FILE|DIR|-", conflicts_with = "first", value_hint = clap::ValueHint::AnyPath)]
     filename: Vec<PathBuf>,
+    /// Revoke your own keys, by the names that you gave them. This needs no permission
+    #[arg(long, conflicts_with = "filename")]
+    mine: bool,
     /// Succeed even if a resource doesn't exist
     #[arg(long)]
     ignore_not_found: bool,
@@ -63,6 +69,9 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     }
     let from_manifests = !arguments.filename.is_empty();
     let mut ids = if from_manifests { described(arguments)? } else { arguments.words.named()? };
+    if !from_manifests && let Some(names) = Box::pin(own_keys(cluster, arguments)).await? {
+        return Box::pin(own::revoke(cluster, &names, arguments.dry_run.is_set(), arguments.ignore_not_found)).await;
+    }
     for (_, name) in ids.iter_mut().filter(|(kind, _)| *kind == Kind::User && !from_manifests) {
         match names::user(cluster, name).await {
             // It is reported with the others that are missing.
@@ -89,6 +98,19 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     }
     let summary = format!("{} of {} not deleted", failures.len(), ids.len());
     failures.finish(&summary)
+}
+
+/// The names on the command line, if they are those of the caller's own keys.
+async fn own_keys(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Option<Vec<String>>> {
+    match own::names(&arguments.words, &arguments.words.targets()?) {
+        None if arguments.mine => {
+            Err(UsageError("--mine applies to keys: write `delete key NAME --mine`".into()).into())
+        }
+        Some(names) if arguments.mine || matches!(own::meant(cluster, "delete", &names).await?, Meant::Own) => {
+            Ok(Some(names))
+        }
+        _ => Ok(None),
+    }
 }
 
 /// The resources in the manifests. They only have to be readable: an expired Credential can be deleted, for example.

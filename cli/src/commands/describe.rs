@@ -36,7 +36,7 @@ pub struct Arguments {
     noun: Option<Noun>,
     #[command(flatten)]
     words: Words,
-    /// Describe your own view: what is left of your Budgets, or the Services that you may use
+    /// Describe your own view: your keys, what is left of your Budgets, or the Services that you may use
     #[arg(long)]
     mine: bool,
     #[command(flatten)]
@@ -59,6 +59,10 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
         return noun.print(cluster, Verb::Describe).await;
     }
     let targets = arguments.words.targets()?;
+    if let Some(names) = keys::own::names(&arguments.words, &targets) {
+        let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;
+        return keys::own::answer(cluster, &names, arguments.mine, &arguments.view, Verb::Describe, resources).await;
+    }
     match mine::Query::of(&arguments.words, &targets, Verb::Describe, &arguments.view) {
         Some(query) => {
             let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;

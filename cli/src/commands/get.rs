@@ -72,7 +72,7 @@ pub struct Arguments {
     /// List only the Sessions, Credentials, Devices or Authenticators of this User
     #[arg(long)]
     user: Option<String>,
-    /// Print your own view: what is left of your Budgets, or the Services that you may use
+    /// Print your own view: your keys, what is left of your Budgets, or the Services that you may use
     #[arg(long, conflicts_with_all = ["page", "selector", "user", "watch"])]
     mine: bool,
     /// Filter by labels: key=value, key!=value, key or !key, separated by commas
@@ -128,6 +128,10 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     let targets = arguments.targets()?;
     let view = View { out: arguments.out.clone(), no_headers: arguments.no_headers };
     let is_plain = arguments.page.is_none() && arguments.selector.is_none() && !arguments.watch;
+    if let Some(names) = keys::own::names(&arguments.words, &targets).filter(|_| is_plain && arguments.user.is_none()) {
+        let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;
+        return keys::own::answer(cluster, &names, arguments.mine, &view, Verb::Get, resources).await;
+    }
     match mine::Query::of(&arguments.words, &targets, Verb::Get, &view).filter(|_| is_plain) {
         Some(query) => {
             let resources = async |cluster: &mut Cluster| resources(cluster, arguments, &targets).await;

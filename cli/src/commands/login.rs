@@ -7,15 +7,21 @@ use std::io::{self, IsTerminal, Read};
 
 use anyhow::{Context, bail};
 use octelium_api::{
+    auth::GetAvailableAuthenticatorRequest,
     text,
     user::{GetStatusRequest, get_status_response::user::spec::Type},
 };
 
-use super::clusters;
+use super::{
+    auth::{authenticator, totp},
+    clusters,
+};
 use crate::{
     UsageError, browser,
     config::ClusterFlags,
+    exit,
     output::{self, plain},
+    prompt,
     session::{Assertion, Cluster},
 };
 
@@ -23,7 +29,7 @@ use crate::{
 const TOKEN_BYTES_MAX: u64 = 64 << 10;
 
 /// How to log in.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Arguments {
     /// The authentication token. `-` reads it from stdin, which hides it from other users of this machine. Default:
     /// OCTELIUM_AUTH_TOKEN, then authTokenFile
@@ -84,6 +90,33 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, given: &Cl
     let name = user.metadata.map(|metadata| metadata.name).unwrap_or_default();
     let who = if name.is_empty() { String::new() } else { format!(" as {}", plain(&name)) };
     Ok(output::result(&format!("Logged in to {}{who}\n", cluster.domain()))?)
+}
+
+/// Has the person confirm that it is them, after the server's `refusal` of a log-in that is too old or too weak.
+///
+/// # Errors
+/// Without a terminal, `refusal` with the command that does this.
+pub(crate) async fn confirm(cluster: &mut Cluster, refusal: anyhow::Error) -> anyhow::Result<()> {
+    let request = GetAvailableAuthenticatorRequest {};
+    let available = cluster.auth(async |auth| auth.get_available_authenticator(request).await).await;
+    let app = available.ok().and_then(|available| available.available_authenticators.into_iter().next());
+    let app = app.as_ref().map(authenticator::name);
+
+    let can_ask = prompt::possible() && cluster.needs_kept_session().is_ok();
+    if !can_ask || app.is_none() && cluster.login_page().await?.is_none() {
+        let command = app.map_or_else(|| "login".to_owned(), |name| format!("auth authenticator {name}"));
+        let text = format!("{refusal:#}; run `octeliumctl {command}`, and then this command again");
+        return Err(exit::Error::new(exit::of(&refusal), text).into());
+    }
+
+    output::note("confirm that it's you: this needs a log-in from the last 10 minutes");
+    if let Some(name) = app {
+        return totp::show(cluster, name).await;
+    }
+    Box::pin(by_person(cluster, &Arguments::default())).await?;
+    Box::pin(complete::second_factor(cluster)).await?;
+    Box::pin(complete::register_device(cluster)).await;
+    Ok(())
 }
 
 /// The authentication token to log in with; `None` if a person has to approve the log-in.

@@ -15,7 +15,9 @@ use serde_json::Value;
 
 use super::{usage, why};
 use crate::{
-    UsageError, output,
+    UsageError,
+    keys::given_names,
+    output,
     period::{self, Moment},
     rpc,
     session::Cluster,
@@ -190,7 +192,9 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 }
 
 async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let key = Box::pin(given_names::stored(cluster, arguments.filter.key.as_deref().unwrap_or_default())).await?;
     let filter = AccessLogFilter {
+        key: key.to_lowercase(),
         decision: arguments.decision.clone().unwrap_or_default(),
         content: arguments.content.clone().unwrap_or_default(),
         ..arguments.filter.message(arguments.out.is_none())?

@@ -2,6 +2,7 @@
 //!
 //! A field is named by its flag ([`edit`]), or by its path. The lists of a [`key`] have rules of their own.
 
+mod cluster_config;
 mod edit;
 mod key;
 mod line;
@@ -54,6 +55,8 @@ struct Request<'l> {
     /// The name of the Service's item, if the noun is one.
     item: Option<&'l str>,
     paths: Vec<&'l str>,
+    /// What the flags of the ClusterConfig stand for.
+    settings: Vec<Assignment>,
     edits: Vec<Edit>,
     uploads: Input,
     key_edits: Vec<key::Edit>,
@@ -180,13 +183,24 @@ impl<'l> Request<'l> {
             Some(noun) => line.given.read(cluster, noun).await?,
             None => Input::default(),
         };
-        if words.is_empty() && uploads.is_empty() && data.is_empty() {
+        let settings = line.settings.assignments().map_err(|error| usage(&error.to_string()))?;
+        if words.is_empty() && uploads.is_empty() && data.is_empty() && settings.is_empty() {
             let help = noun.map_or(format!("explain {}", id.0), |noun| format!("set {} --help", noun.name));
             return Err(usage(&format!("expected a name and then a field; `octeliumctl {help}` lists the fields")));
         }
 
-        let mut request =
-            Self { verb, id, noun, item, uploads, data, paths: Vec::new(), edits: Vec::new(), key_edits: Vec::new() };
+        let mut request = Self {
+            verb,
+            id,
+            noun,
+            item,
+            uploads,
+            data,
+            settings,
+            paths: Vec::new(),
+            edits: Vec::new(),
+            key_edits: Vec::new(),
+        };
         for field in noun.into_iter().flat_map(Noun::fields) {
             if let Some(values) = request.uploads.take(field.name) {
                 request.add(Edit::of_flag(field, values));
@@ -269,7 +283,7 @@ impl<'l> Request<'l> {
         let item = item.transpose().map_err(fields::error)?;
         let prefix = item.as_ref().map_or("", Draft::prefix);
 
-        let mut assignments = Vec::new();
+        let mut assignments = self.settings.clone();
         for word in &self.paths {
             let path = edit::split(word).0;
             if !path.contains('.')

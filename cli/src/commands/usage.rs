@@ -15,6 +15,7 @@ use tonic::Code;
 
 use super::logs::{is_unknown_field, whose};
 use crate::{
+    keys::given_names,
     listing::{self, Listing, Out, Row, Verb, View},
     output, period,
     session::Cluster,
@@ -134,7 +135,7 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow::Result<()> {
     let is_focus = matches!(get.out, Format::Focus);
     let by = if is_focus { focus::columns(&get.by, get.top.is_some())? } else { get.by.clone() };
-    let found = fetch(cluster, get, &by).await?;
+    let mut found = fetch(cluster, get, &by).await?;
     for warning in &found.warnings {
         output::warning(warning);
     }
@@ -149,6 +150,9 @@ pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow:
         return Ok(output::result(&text)?);
     };
     let view = View { out: Some(out.clone()), no_headers: get.no_headers };
+    if let Some(column) = by.iter().position(|column| column == "key").filter(|_| view.is_for_person()) {
+        Box::pin(name_keys(cluster, &mut found.rows, column)).await;
+    }
     Ok(output::result(&match out {
         Out::Document(output::Format::Json) => json(&get.by, &found)?,
         Out::Document(_) | Out::Path(_) => {
@@ -157,6 +161,17 @@ pub(crate) async fn get(cluster: &mut Cluster, get: &Get, verb: Verb) -> anyhow:
         }
         Out::Name | Out::Wide => text(&get.by, &found, &view, verb),
     })?)
+}
+
+/// Shows personal keys by the names that their owners gave them.
+async fn name_keys(cluster: &mut Cluster, rows: &mut [Usage], column: usize) {
+    let stored = rows.iter().filter_map(|row| row.names.get(column)).map(String::as_str).collect();
+    let titles = given_names::titles(cluster, stored).await;
+    for name in rows.iter_mut().filter_map(|row| row.names.get_mut(column)) {
+        if let Some(title) = titles.get(name) {
+            name.clone_from(title);
+        }
+    }
 }
 
 async fn fetch(cluster: &mut Cluster, get: &Get, by: &[String]) -> anyhow::Result<SummarizeUsageResponse> {
@@ -171,7 +186,7 @@ async fn fetch(cluster: &mut Cluster, get: &Get, by: &[String]) -> anyhow::Resul
         user: text(&get.user),
         group: text(&get.group),
         team: text(&get.team),
-        key: text(&get.key),
+        key: Box::pin(given_names::stored(cluster, &text(&get.key))).await?,
         model: text(&get.model),
         operation: text(&get.operation),
         payer: text(&get.payer),

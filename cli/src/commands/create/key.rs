@@ -2,6 +2,7 @@
 
 pub mod existing;
 mod grant;
+mod personal;
 pub mod trial;
 
 use std::{
@@ -49,7 +50,10 @@ const HELP: &str = "\
 --service, --model and --tool are the key's scope, which `set key` changes later. Without --user, the key gets a new User of the
 same name, which is deleted with it, and is granted its Services. With --user, the scope only narrows what that User can do, but
 edition 1 grants a single Service too. The Service of a model or tool needn't be named. A key must expire. It alone goes to stdout,
-and is shown only once.";
+and is shown only once.
+
+If you may not create such a key, you get a personal key, which acts as you at the Services of --service. It also takes --team, --payer
+and a shorter --expire-in.";
 
 /// The key to create or to rotate.
 #[derive(Debug, clap::Args)]
@@ -60,6 +64,9 @@ pub struct Arguments {
     name: String,
     #[command(flatten)]
     fields: Flags<Arguments>,
+    /// Make a personal key, which acts as you and administers nothing
+    #[arg(long, conflicts_with_all = ["from_file", "sha256", "rotate"])]
+    personal: bool,
     /// Import the key in this file, or on stdin for `-`, which another gateway has issued. With --rotate, NAME must have no token
     #[arg(long, value_name = "PATH|-", value_hint = clap::ValueHint::FilePath, conflicts_with_all = ["administer", "overlap"])]
     from_file: Option<PathBuf>,
@@ -141,6 +148,9 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     }
     if arguments.rotate {
         return Box::pin(replace(cluster, name, &arguments.fields.0.input, arguments.overlap, options)).await;
+    }
+    if Box::pin(personal::run(cluster, arguments)).await? {
+        return Ok(());
     }
 
     let Some((key, token)) = Box::pin(create(cluster, arguments, None)).await? else { return Ok(()) };

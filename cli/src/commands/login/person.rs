@@ -25,6 +25,11 @@ const SLOWER: Duration = Duration::from_secs(5);
 const DENIED: &str = "the log-in was denied in the browser";
 const EXPIRED: &str = "the code has expired; try again";
 
+/// Whoever logs in again may need a newer or stronger proof, and the Session only inherits the browser's.
+fn recent(cluster: &Cluster, separator: char) -> String {
+    if cluster.has_stored_session() { format!("{separator}recent=1") } else { String::new() }
+}
+
 /// Logs in through the browser. Only this process can redeem the token that comes back (PKCE).
 pub(crate) async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<String>) -> anyhow::Result<()> {
     let mut verifier = vec![0; 32];
@@ -36,8 +41,7 @@ pub(crate) async fn by_browser(cluster: &mut Cluster, portal: &str, scopes: Vec<
         callback_suffix: callback.suffix.clone(),
         code_challenge: digest::digest(&digest::SHA256, &verifier).as_ref().to_vec(),
     };
-    // Whoever logs in again may need a newer or stronger proof, and the Session only inherits the browser's.
-    let recent = if cluster.has_stored_session() { "&recent=1" } else { "" };
+    let recent = recent(cluster, '&');
     browser::open(&format!("{portal}/login?octelium_req={}{recent}", URL_SAFE_NO_PAD.encode(request.encode_to_vec())))?;
     let is_ours = |response: &ClientLoginResponse| response.code_challenge == request.code_challenge;
     let response = callback.receive("octelium_response", Some(portal), is_ours).await?;
@@ -53,7 +57,10 @@ pub(crate) async fn by_code(cluster: &mut Cluster, scopes: Vec<String>) -> anyho
     let begun = cluster.logins(async |logins| logins.begin_device_login(request.clone()).await).await;
     let begun = begun.context("cannot log in")?;
     let DeviceLogin { verification_url, user_code, .. } = &begun;
-    output::diagnostic(&format!("On any device, open {verification_url} and enter this code:\n\n  {user_code}\n"));
+    let recent = recent(cluster, '?');
+    output::diagnostic(&format!(
+        "On any device, open {verification_url}{recent} and enter this code:\n\n  {user_code}\n"
+    ));
     let life = Duration::from_secs(begun.expires_in_seconds.into());
     let tokens = timeout(life, poll(cluster, &begun)).await.map_err(|_| refused(EXPIRED))??;
     cluster.adopt(tokens).await

@@ -4,6 +4,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use clap_complete::{ArgValueCandidates, ArgValueCompleter};
 use octelium_nouns::{ALL, Noun, SERVICE};
 
+use super::cluster_config;
 use crate::{
     commands::{
         apply::DryRun,
@@ -52,6 +53,7 @@ pub struct Line {
     pub(super) given: Given,
     pub(super) secret: Option<Content>,
     pub(super) config: Option<Source>,
+    pub(super) settings: cluster_config::Flags,
 }
 
 impl Line {
@@ -64,6 +66,7 @@ impl Line {
             given: Given::default(),
             secret: None,
             config: None,
+            settings: cluster_config::Flags::default(),
         })
     }
 
@@ -74,6 +77,7 @@ impl Line {
             Some(noun) if *noun == SERVICE => line.namespace = Namespace::from_arg_matches(matches)?,
             Some(_) => {}
             None if name == "secret" => line.secret = Some(Content::from_arg_matches(matches)?),
+            None if name == "clusterconfig" => line.settings = cluster_config::Flags::from_arg_matches(matches)?,
             None => line.config = Some(Source::from_arg_matches(matches)?),
         }
         Ok(Self { given: Noun::named(name).map(|noun| Given::of(noun, matches)).unwrap_or_default(), ..line })
@@ -140,6 +144,9 @@ impl Args for Arguments {
                 .about("Give one person another amount in a Budget, as `create exception` does"),
             Common::augment_args(Content::augment_args(nouns::command("secret"))).about("Change a Secret or its value"),
             Common::augment_args(Source::augment_args(nouns::command("config"))).about("Change a Config or its data"),
+            Common::augment_args(cluster_config::Flags::augment_args(nouns::command("clusterconfig")))
+                .mut_arg("rest", |rest| rest.required(false).required_unless_present_any(cluster_config::NAMES))
+                .about("Change the cluster's settings"),
         ];
         let command = Line::augment_args(command).args_conflicts_with_subcommands(true).subcommand_negates_reqs(true);
         command.subcommands(ALL.iter().copied().map(subcommand)).subcommands(others)

@@ -153,7 +153,7 @@ fn set_takes_what_create_takes() {
         );
     }
 
-    let of_tokens = ["rotate", "overlap", "end-sessions", "from-file", "sha256"];
+    let of_tokens = ["rotate", "overlap", "end-sessions", "from-file", "sha256", "personal"];
     for noun in create.get_subcommands().map(clap::Command::get_name) {
         assert!(flags(create, noun).iter().any(|flag| flag == "dry-run"), "{noun}");
         for flag in flags(create, noun) {

@@ -3,7 +3,7 @@
 use askama::Template;
 use octelium_control::login::{Callback, DeviceRequest, Reason};
 
-use super::notice;
+use super::{factors::prove_first, notice};
 use crate::{
     Outcome, Response,
     flow::Flow,
@@ -63,9 +63,12 @@ fn device_page(visit: &Visit, code: String, request: Option<DeviceRequest>) -> O
 
 /// The code must be typed. In a link, it could be anybody's.
 pub(crate) async fn show_device(visit: &mut Visit) -> Outcome {
+    let needs_recent_proof = visit.parameter("recent").is_some();
     match visit.member()? {
+        // The program's Session inherits the browser's proof.
+        Some(session) if needs_recent_proof && !visit.has_recent_proof(&session) => prove_first(visit, "/device"),
         Some(_) => device_page(visit, String::new(), None),
-        None => visit.continue_with(&Flow::to("/device")),
+        None => visit.continue_with(&Flow { needs_recent_proof, ..Flow::to("/device") }),
     }
 }
 

@@ -14,6 +14,7 @@ echo http://127.0.0.1:8000/hook >slack.url
 echo '{"groq/new-model": {"input_cost_per_token": 1e-6, "output_cost_per_token": 4e-6}}' >prices.json
 echo '{"mcpServers": {"echo": {"command": "python3", "args": ["/repository/node/tests/mcp/stdio.py"]}}}' >mcp.json
 echo 'model_list: [{model_name: fast, litellm_params: {model: openai/gpt-5.4-mini}}]' >config.yaml
+printf 'name,key\nacme,62eb165c070a41d5c1b58d9d3d725ca1\n' >keys.csv
 cp "$OCTELIUM_HOME/shop.openapi.yaml" openapi.yaml
 cp /repository/api/routes/tests/dumps/ingress-nginx.yaml cluster.yaml
 cat >ingress.yaml <<END

@@ -2,6 +2,7 @@
 
 mod administration;
 mod factors;
+mod keys;
 mod login;
 #[cfg(feature = "passkeys")]
 mod quickstart;

@@ -10,7 +10,7 @@ use super::{Terminal, says};
 use crate::support::{cluster::Cluster, manifest::resource, shell::shell};
 
 /// The code that an app with this key shows `ahead` steps of 30 s from now (RFC 6238).
-fn code(key: &str, ahead: u64) -> String {
+pub(super) fn code(key: &str, ahead: u64) -> String {
     let value = |sign: char| "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".find(sign).unwrap();
     let bits: Vec<u8> = key.chars().flat_map(|sign| format!("{:05b}", value(sign)).into_bytes()).collect();
     let secret: Vec<u8> = bits.chunks(8).map(|bits| bits.iter().fold(0, |byte, bit| (byte << 1) | (bit & 1))).collect();
