@@ -187,6 +187,7 @@ mod rights {
     mod leaving;
     mod members;
     mod money;
+    mod own_views;
     mod privacy;
     mod references;
     mod review;

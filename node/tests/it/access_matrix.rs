@@ -14,7 +14,10 @@ use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::{
-    fixtures::console::support::{follow, visit},
+    fixtures::{
+        console::support::{follow, visit},
+        teams::key,
+    },
     people::support::browser::Browser,
     support::{
         api::Api,
@@ -154,7 +157,7 @@ async fn check_json(cluster: &Cluster, (caller, token): &(&str, Option<String>),
     }
 }
 
-/// The console shows a page exactly if its method is allowed.
+/// The console shows a page exactly if a Policy allows its method.
 async fn check_console(cluster: &Cluster, (caller, token): &(&str, Option<String>), expected: &[&str]) {
     let browser = Browser::new(&[cluster.https], &cluster.node.ca_file);
     // Not by `GetConsoleLink`, which few may call.
@@ -173,7 +176,8 @@ async fn check_console(cluster: &Cluster, (caller, token): &(&str, Option<String
         let at = methods.iter().position(|(_, name)| name == method).unwrap();
         let shown = visit(&browser, page).await;
         let is_shown = shown.status == 200 && shown.text().contains("<nav");
-        assert_eq!(is_shown, expected[at] == "allowed", "{caller} opens {page}: {shown:?}");
+        // Without a Policy, a method shows only what is the caller's own, and that doesn't open the console.
+        assert_eq!(is_shown, expected[at] == "allowed" && *caller != "no-policy", "{caller} opens {page}: {shown:?}");
     }
 }
 
@@ -242,6 +246,28 @@ async fn every_method_is_open_to_whom_the_table_says() {
         golden == now,
         "the access matrix differs:\n{}\nIf that is meant: UPDATE=1 cargo test -p octelium-node --test it access_matrix",
         difference(&golden, &now)
+    );
+}
+
+/// Its User may do everything, so nothing but its being a key keeps it from the rest.
+#[tokio::test]
+async fn a_key_without_roles_reaches_only_the_methods_about_itself() {
+    let cluster = Cluster::adjusted(Settings::default(), |config| config.records = None).await;
+    let token = key(&cluster.api, "bot", json!({ "withoutRoles": true })).await.unwrap();
+    let mut user = workload("bot");
+    merge(&mut user["spec"], json!({ "authorization": { "policies": ["octelium-api-full-access"] } }));
+    cluster.api.apply(&[user]).await;
+
+    let is_administrative =
+        |service: &str| service.ends_with("core.v1.MainService") || service.ends_with("ControlService");
+    let methods: Vec<_> = methods().into_iter().filter(|(service, _)| is_administrative(service)).collect();
+    let outcomes = column(cluster.api.with(&token), methods.clone()).await;
+    let reached = methods.iter().zip(outcomes).filter(|(_, outcome)| *outcome == "allowed");
+    let reached: Vec<_> = reached.map(|((_, method), _)| method.as_str()).collect();
+    assert_eq!(
+        reached.join(" "),
+        "ClearMarks CreateTask EndTask ExplainDecision GetTask ListBalances ListEvents ListPermissions ListTasks ReadAccessLog \
+         SummarizeAccessLog SummarizeUsage"
     );
 }
 
