@@ -1,4 +1,4 @@
-// Passkeys, and three conveniences. Everything else works without this script.
+// Passkeys, and some conveniences. Everything else works without this script.
 "use strict";
 
 /** @param {string} text In base64url. */
@@ -109,3 +109,20 @@ for (const button of marked("button", "data-copy")) {
     }
   });
 }
+
+// Not everybody wants a key.
+const start = document.querySelector("details#start");
+if (start instanceof HTMLDetailsElement) {
+  start.open = localStorage.getItem(start.id) !== "closed";
+  start.addEventListener("toggle", () => localStorage.setItem(start.id, start.open ? "open" : "closed"));
+}
+
+// A second click, or a reload of the page with the token, would make a second key.
+for (const form of document.querySelectorAll('form[method="post"][action="/keys"]')) {
+  form.addEventListener("submit", (event) => {
+    if (form.ariaBusy) event.preventDefault();
+    form.ariaBusy = "true";
+    setTimeout(() => (form.ariaBusy = null), 5000);
+  });
+}
+if (document.querySelector(".fresh")) history.replaceState(null, "", location.href);

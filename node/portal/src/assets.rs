@@ -7,7 +7,7 @@ use http::{HeaderValue, header};
 
 use crate::Response;
 
-const ASSETS: [(&str, &str, &str); 8] = [
+const ASSETS: [(&str, &str, &str); 11] = [
     (
         "/assets/portal.css",
         "text/css; charset=utf-8",
@@ -23,6 +23,9 @@ const ASSETS: [(&str, &str, &str); 8] = [
         "text/javascript; charset=utf-8",
         concat!(include_str!("../assets/markdown.js"), include_str!("../assets/playground.js")),
     ),
+    ("/assets/plot.css", "text/css; charset=utf-8", include_str!("../assets/plot.css")),
+    ("/assets/start.css", "text/css; charset=utf-8", include_str!("../assets/start.css")),
+    ("/assets/times.js", "text/javascript; charset=utf-8", include_str!("../assets/times.js")),
     ("/assets/portal.js", "text/javascript; charset=utf-8", include_str!("../assets/portal.js")),
     (
         "/assets/console.css",

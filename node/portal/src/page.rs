@@ -33,6 +33,8 @@ pub struct Frame {
     pub has_teams: bool,
     /// The first team that waits for the person's answer.
     pub inviting_team: Option<String>,
+    /// Whether people may see their own usage and calls.
+    pub has_own_views: bool,
 }
 
 impl Frame {
@@ -55,6 +57,7 @@ impl Frame {
             has_playground: false,
             has_teams: false,
             inviting_team: None,
+            has_own_views: false,
         }
     }
 
@@ -81,6 +84,7 @@ impl Frame {
             has_approvals: tab == "/approvals"
                 || visit.browser.session.as_ref().is_some_and(|session| visit.logins.has_approvals(session)),
             has_console: visit.has_console,
+            has_own_views: visit.logins.has_own_views(),
             has_playground: tab == "/playground"
                 || visit
                     .logins
@@ -111,6 +115,7 @@ impl Frame {
         all.into_iter()
             .filter(|(path, _)| self.has_playground || *path != "/playground")
             .filter(|(path, _)| self.has_teams || *path != "/teams")
+            .filter(|(path, _)| self.has_own_views || !["/calls", "/usage"].contains(path))
             .filter(|(path, _)| self.has_approvals || *path != "/approvals")
             .filter(|(path, _)| {
                 (self.has_keys || *path != "/keys") && (self.has_connections || *path != "/connections")

@@ -67,6 +67,8 @@ pub struct Row {
     pub shadow: &'static str,
     pub service: String,
     pub user: String,
+    /// The name of its API key, or empty.
+    pub key: String,
     pub client: String,
     pub duration: String,
 }
@@ -85,10 +87,10 @@ impl Filters {
         Self { model, outcome, period, until, before }
     }
 
-    /// The same search from another cursor.
-    pub fn link(&self, path: &str, before: &str) -> String {
+    /// The same search from another cursor. `key` may be empty.
+    pub fn link(&self, path: &str, key: &str, before: &str) -> String {
         let values = [self.model.as_str(), &self.outcome, &self.period, &self.until, before];
-        crate::page::url(path, &Self::NAMES.into_iter().zip(values).collect::<Vec<_>>())
+        crate::page::url(path, &Self::NAMES.into_iter().zip(values).chain([("key", key)]).collect::<Vec<_>>())
     }
 
     pub fn is_any_set(&self) -> bool {
@@ -184,7 +186,7 @@ impl Row {
             cost.as_deref().unwrap_or_default(),
             task.as_deref().unwrap_or_default(),
         ];
-        let key = (record["key"]["isAPIKey"] == true).then(|| format!("key {}", text(&record["key"]["name"])));
+        let key = (record["key"]["isAPIKey"] == true).then(|| text(&record["key"]["name"]));
         let agent = text(&http["request"]["userAgent"]);
         let program = if agent.is_empty() { String::new() } else { words::program(agent) };
         let service = Some(text(&common["serviceRef"]["name"])).filter(|name| !name.is_empty());
@@ -208,7 +210,12 @@ impl Row {
             },
             service: cut(service.map_or(text(&record["host"]), words::service), 100),
             user: text(&common["userRef"]["name"]).to_owned(),
-            client: joined(&[&key.unwrap_or_default(), text(&record["clientAddress"]), &program]),
+            key: key.unwrap_or_default().to_owned(),
+            client: joined(&[
+                &key.map(|name| format!("key {name}")).unwrap_or_default(),
+                text(&record["clientAddress"]),
+                &program,
+            ]),
             duration: why::call::duration((ended - started).num_microseconds().unwrap_or_default().unsigned_abs()),
         })
     }

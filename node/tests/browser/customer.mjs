@@ -79,8 +79,8 @@ await step("she uses up her plan, and sees why her requests fail", async () => {
 
   await carol.open("/usage");
   const now = new Date();
-  const next = new Date(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + 1)).toLocaleString("en-US", { month: "long", timeZone: "UTC" });
-  await carol.sees(`Used up: requests get 429 until it renews on ${next} 1 at 00:00 UTC`);
+  const next = new Date(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + 1)).toLocaleString("en-US", { month: "short", timeZone: "UTC" });
+  await carol.sees(new RegExp(`Used up: requests get 429 until it renews at ${next} 1, (\\d{4}, )?00:00 UTC`));
   await carol.sees("Nothing left of 5 requests");
   const cells = (noun) => carol.page.getByRole("region", { name: `Usage by ${noun}` }).locator("tbody :is(th, td)").allInnerTexts();
   assert.match((await cells("key")).join(" "), /^My shop\s+geo\s+\$0\.01 5$/);

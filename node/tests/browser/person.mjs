@@ -8,9 +8,9 @@ import { PORTAL, addAuthenticator } from "./setup.mjs";
 
 const complaints = [];
 
-/** A person with a browser of their own, who has accepted this invitation if there is one. */
-export async function person(browser, invitation = undefined) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+/** A person with a browser of their own, who has accepted this invitation if there is one. `options` are those of the browser's page. */
+export async function person(browser, invitation = undefined, options = {}) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, timezoneId: "UTC", ...options });
   page.setDefaultTimeout(30_000);
   // Chromium reports each page with an error status.
   watch(page, complaints, /status of 4\d\d/);

@@ -5,9 +5,10 @@ use octelium_actors::{login::last_used_unix, router::Route};
 use octelium_api::core::{Session, service::spec::Mode, session::status::authentication::info::Aal};
 use octelium_control::login::Address;
 
-use super::{apis, paging::Paging, service};
+use super::{apis, paging::Paging, service, start};
 use crate::{
     Outcome,
+    chart::Html,
     flow::Flow,
     page::{self, Frame},
     visit::Visit,
@@ -23,6 +24,8 @@ const SEARCH_BYTES_MAX: usize = 800;
 #[template(path = "services.html")]
 struct Services {
     frame: Frame,
+    /// The first steps, or a summary. It is empty on later pages and in a search.
+    start: Html,
     /// Those of mode WEB.
     applications: Vec<Card>,
     /// Those that programs call, under their headings.
@@ -131,8 +134,10 @@ pub(crate) async fn services(visit: &mut Visit) -> Outcome {
         card.hue = (card.hue + usize::from(card.hue == before)) % HUES;
         before = card.hue;
     }
+    let is_first = search.is_empty() && paging.previous.is_none();
+    let start = if is_first { start::of(visit, &session, &routes).await } else { Html::default() };
     let frame = Frame::tab(visit, "Services", "/");
-    Ok(page::show(visit, &Services { frame, applications, lists, search, paging }))
+    Ok(page::show(visit, &Services { frame, start, applications, lists, search, paging }))
 }
 
 fn session_row(session: Session, present: &str, label_of: impl Fn(&String) -> String, now: i64) -> SessionRow {

@@ -6,7 +6,10 @@ use octelium_api::control::{
     balance::{Holder, Period, State, Unit},
 };
 
-use crate::words;
+use crate::{
+    console::text::{self, Prose},
+    words,
+};
 
 const SPENT: &str = "Used up: requests get 429";
 /// The most names of Services, and of models, in a row.
@@ -24,6 +27,8 @@ pub struct Row {
     pub percent: Option<u64>,
     /// What it does to requests; empty while it admits them.
     pub effect: String,
+    /// Whom to ask for more; empty while it admits requests.
+    pub advice: Prose,
 }
 
 fn names<'a>(all: impl ExactSizeIterator<Item = &'a str>) -> String {
@@ -45,13 +50,13 @@ fn row(budget: &Balance, now_unix: i64) -> Row {
 
     let renews_unix = budget.renews_at.unwrap_or_default().seconds;
     let span = words::span(renews_unix.abs_diff(now_unix));
-    let renewal = DateTime::from_timestamp(renews_unix, 0).unwrap_or_default().format("%B %-d at %H:%M UTC");
+    let renewal = DateTime::from_timestamp(renews_unix, 0).unwrap_or_default().format("%Y-%m-%d %H:%M UTC");
     let mut terms = vec![match budget.period() {
         Period::Lifetime | Period::Unset => "Never renews".to_owned(),
         Period::Window => format!("Counts the last {}", words::span(budget.window_seconds)),
-        Period::Day => format!("Daily, renews in {span}, on {renewal}"),
-        Period::Week => format!("Weekly, renews in {span}, on {renewal}"),
-        Period::Month => format!("Monthly, renews in {span}, on {renewal}"),
+        Period::Day => format!("Daily, renews in {span}, at {renewal}"),
+        Period::Week => format!("Weekly, renews in {span}, at {renewal}"),
+        Period::Month => format!("Monthly, renews in {span}, at {renewal}"),
     }];
     terms.extend(budget.spent.filter(|spent| *spent > 0).map(|spent| format!("{} used", amount(spent))));
     if !budget.services.is_empty() {
@@ -80,14 +85,19 @@ fn row(budget: &Balance, now_unix: i64) -> Row {
             None => format!("At most {all}; each response tells what is left"),
         },
         terms: terms.join(" · "),
+        advice: if refuses(budget) { text::sentence(&budget.advice) } else { Prose::default() },
         percent: budget.left.map(|left| 100 - (left.saturating_mul(100).div_ceil(limit.max(1))).min(100)),
         effect: match budget.state() {
-            State::UsedUp if budget.renews_at.is_some() => format!("{SPENT} until it renews on {renewal}"),
+            State::UsedUp if budget.renews_at.is_some() => format!("{SPENT} until it renews at {renewal}"),
             State::UsedUp => SPENT.to_owned(),
             State::NearlyUsedUp => "Nearly used up: it refuses larger requests".to_owned(),
             State::Open | State::Unset => String::new(),
         },
     }
+}
+
+pub fn refuses(balance: &Balance) -> bool {
+    matches!(balance.state(), State::UsedUp | State::NearlyUsedUp)
 }
 
 pub fn rows(balances: &[Balance], now_unix: i64) -> Vec<Row> {

@@ -10,9 +10,10 @@ use octelium_api::{
 };
 use octelium_control::login::{Namesake, Reason, Refusal};
 
-use super::factors::prove_first;
+use super::{factors::prove_first, new_key};
 use crate::{
     Outcome,
+    chart::Html,
     flow::Flow,
     page::{self, Frame},
     visit::Visit,
@@ -48,8 +49,8 @@ struct Keys {
     teams: Vec<String>,
     /// Why the key that was asked for wasn't made.
     problem: Option<String>,
-    /// The token of the key that was just made.
-    token: Option<String>,
+    /// The key that was just made, with the lines that use it.
+    new_key: Option<Html>,
 }
 
 struct Row {
@@ -108,8 +109,8 @@ async fn choices(visit: &Visit, session: &Arc<SessionEntry>) -> Result<Vec<(Stri
     Ok(names)
 }
 
-/// `made`: the token of a new key, or why there is none.
-async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<String, String>>) -> Outcome {
+/// `made`: a new key, or why there is none.
+async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<Html, String>>) -> Outcome {
     let now = visit.logins.now_unix();
     let services = choices(visit, session).await?;
     let has_models = services.iter().any(|(_, has_models)| *has_models);
@@ -131,8 +132,8 @@ async fn page(visit: &Visit, session: &Arc<SessionEntry>, made: Option<Result<St
         chosen,
         payers: session.user.group_names().filter(|_| has_models).map(str::to_owned).collect(),
         teams: session.principal.teams().map(|team| team.name.to_owned()).collect(),
-        problem: made.clone().and_then(Result::err),
-        token: made.and_then(Result::ok),
+        problem: made.as_ref().and_then(|made| made.as_ref().err()).cloned(),
+        new_key: made.and_then(Result::ok),
     };
     Ok(page::show(visit, &page))
 }
@@ -166,8 +167,9 @@ pub(crate) async fn create(visit: &mut Visit) -> Outcome {
     };
     let made = match visit.logins.out_of_reach(&session, &request.team, &request.services) {
         Some(problem) => Err(problem),
-        None => Ok(visit.logins.create_key(&session, &request, Namesake::Allow).await?.1),
+        None => Ok(visit.logins.create_key(&session, &request, Namesake::Allow).await?),
     };
+    let made = made.map(|(key, token)| new_key::of(visit, &session, &key, &token));
     page(visit, &session, Some(made)).await
 }
 

@@ -1,10 +1,13 @@
 //! The page that gets a developer started with one Service: its URLs, a key, snippets, and the models or tools that they may use.
 
+use std::sync::Arc;
+
 use askama::Template;
 use http::{HeaderValue, StatusCode, header};
-use octelium_actors::router::Access;
+use octelium_actors::router::{Access, Route};
 use octelium_api::{
     control::{OfferedModel, offered_model::Mode as ModelMode},
+    core::service::spec::Mode,
     name,
 };
 use octelium_control::login::{
@@ -98,6 +101,11 @@ impl Offer {
     }
 }
 
+/// The one that a developer most likely wants: models before tools before other APIs.
+pub fn foremost<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Option<&'a Arc<Route>> {
+    routes.min_by_key(|route| (route.llm.is_none(), route.mcp.is_none(), route.mode == Mode::Web))
+}
+
 /// A member of a tool's definition.
 pub fn text<'a>(tool: &'a Value, member: &str) -> &'a str {
     tool[member].as_str().unwrap_or_default()
@@ -143,11 +151,11 @@ struct Page {
 }
 
 #[derive(Default)]
-struct Row {
-    name: String,
-    about: String,
+pub struct Row {
+    pub name: String,
+    pub about: String,
     /// A model's input, output and context.
-    figures: Vec<String>,
+    pub figures: Vec<String>,
     /// The links to the playground and to the snippets; empty if they are of no use.
     trial: String,
     example: String,
@@ -158,7 +166,7 @@ fn rates(model: &OfferedModel) -> Option<[u64; 2]> {
     model.price.map(|price| [price.input_micro_dollars, price.output_micro_dollars])
 }
 
-fn model_rows(models: &[&OfferedModel], service: &str, search: &str) -> Vec<Row> {
+pub fn model_rows(models: &[&OfferedModel], service: &str, search: &str) -> Vec<Row> {
     // Prices aren't rounded to cents, so their fractions of one decide.
     let money = Dollars::fitting(models.iter().filter_map(|model| rates(model)).flatten().map(|rate| rate % 10_000));
     let row = |model: &&OfferedModel| {
@@ -195,14 +203,8 @@ fn tool_row(tool: &Value, service: &str) -> Row {
     }
 }
 
-/// The model that the query asks for, or else the first that is known to chat.
-fn example<'a>(models: &'a [OfferedModel], asked: &str) -> Option<&'a OfferedModel> {
-    let usable = models.iter().filter(|model| model.mode() != ModelMode::Other && snippets::can_name(&model.name));
-    usable.min_by_key(|model| (model.name != asked, !can_chat(model), model.price.is_none()))
-}
-
 /// The CA that callers of a host must trust, if it is the cluster's own.
-fn authority(visit: &Visit, host: &str) -> Option<String> {
+pub fn authority(visit: &Visit, host: &str) -> Option<String> {
     visit.logins.own_authority(host).filter(|_| visit.request.gateway.is_tls)
 }
 
@@ -250,7 +252,7 @@ pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let mut rows = model_rows(paging.shown(&models), service, &search);
     rows.extend(paging.shown(&tools).iter().map(|tool| tool_row(tool, service)));
 
-    let (address, example) = (Address::of(&visit.logins, route), example(&offer.models, &asked));
+    let (address, example) = (Address::of(&visit.logins, route), snippets::example(&offer.models, &asked));
     let metadata = route.service.stored().object.metadata().cloned().unwrap_or_default();
     let title = if metadata.display_name.is_empty() { service } else { &metadata.display_name };
     let api_has_own_ca = authority(visit, &api_host(visit)).is_some();

@@ -289,7 +289,7 @@ async fn a_person_sees_every_budget_that_applies_and_which_one_refuses() {
     let page = until("the refusing budget", refusing).await;
     assert_eq!(budgets(&page)[0], "of-team: team lab");
     let effects = after(&page, r#"<span class="effect">"#);
-    assert!(effects.len() == 1 && effects[0].starts_with("Used up: requests get 429 until it renews on "), "{page:?}");
+    assert!(effects.len() == 1 && effects[0].starts_with("Used up: requests get 429 until it renews at "), "{page:?}");
 }
 
 #[tokio::test]
@@ -316,5 +316,28 @@ async fn a_member_sees_what_her_team_pays_and_her_namesake_sees_none_of_it() {
         until("the usage", async || open(&alice, "/usage").await.text().contains("paid by team lab").then_some(()))
             .await;
         gateway.api.core().delete_user(deletion("alice")).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_pages_of_a_key_show_nothing_of_anothers_and_close_with_the_own_views() {
+    let (gateway, alice, bob) = start().await;
+    gateway.apply(&[gateway.service("ai", json!({ "models": [model("ok", &["oai/gpt-ok"])] }))]).await;
+    let made = alice.submit(&open(&alice, "/").await, "/keys", &[]).await;
+    assert!(made.element("shell").starts_with(&format!("export GW_KEY={}\n", made.element("token"))), "{made:?}");
+
+    let name = made.text().split("/usage?key=").nth(1).unwrap().split('"').next().unwrap().to_owned();
+    for path in ["/usage", "/calls"] {
+        assert!(open(&alice, &format!("{path}?key={name}")).await.text().contains("First key"), "{path}");
+        assert!(!open(&bob, &format!("{path}?key={name}")).await.text().contains("First key"), "{path}");
+        let page = open(&alice, &format!("{path}?key=Call+0800")).await;
+        assert!(page.status == 200 && !page.text().contains("Call 0800"), "{page:?}");
+    }
+
+    let off = json!({ "kind": "ClusterConfig", "spec": { "authorization": { "disableOwnViews": true } } });
+    gateway.apply(&[off]).await;
+    for (browser, path) in [(&alice, "/"), (&alice, "/keys"), (&bob, "/"), (&bob, "/services/ai")] {
+        let page = open(browser, path).await;
+        assert!(page.status == 200 && !["\"/usage", "\"/calls"].iter().any(|it| page.text().contains(it)), "{page:?}");
     }
 }

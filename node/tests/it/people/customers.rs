@@ -84,12 +84,12 @@ async fn each_customer_sees_only_their_own_plan_and_usage() {
     let of_alice = [
         "starter",
         "Nothing left of 3 requests",
-        "Used up: requests get 429 until it renews on ",
-        " 1 at 00:00 UTC",
+        "Used up: requests get 429 until it renews at ",
+        "-01 00:00 UTC",
         "$0.002 for each request · rate limit 100/minute",
         "<dt>Requests</dt><dd>3</dd>",
-        "Laptop<small>geo</small></th><td>$0.0040</td><td>2</td>",
-        "Server<small>geo</small></th><td>$0.0020</td><td>1</td>",
+        "Laptop</a><small>geo</small></th><td>$0.0040</td><td>2</td>",
+        "Server</a><small>geo</small></th><td>$0.0020</td><td>1</td>",
         "</th><td>$0.0060</td><td>3</td>",
     ];
     let foreign = ["business", "trial", "Backend", "maps", "/bulk", "0.77", "9000", "tokens", "model", "not counted"];

@@ -1,4 +1,4 @@
-//! Chromium and `oidc-provider` against a node. The cases are in `cases.mjs`, `members.mjs` and `customer.mjs` of `node/tests/browser`.
+//! Chromium and `oidc-provider` against a node. The cases are in the scripts of `node/tests/browser`.
 
 use crate::support::{
     browser::run_script,
@@ -32,9 +32,24 @@ async fn a_member_is_charged_to_her_team_and_leaves_nothing_to_her_namesake() {
 #[tokio::test]
 async fn an_invited_customer_reads_the_documentation_makes_a_key_uses_up_the_plan_and_sees_why() {
     avoid_midnight().await;
+    run_on_new_node("customer.mjs").await;
+}
+
+#[tokio::test]
+async fn a_developer_gets_from_a_first_key_to_a_lost_laptop_without_an_administrator() {
+    avoid_midnight().await;
+    run_on_new_node("start.mjs").await;
+}
+
+#[tokio::test]
+async fn a_models_markdown_is_formatted_but_runs_and_loads_nothing() {
+    run_on_new_node("markdown.mjs").await;
+}
+
+async fn run_on_new_node(script: &str) {
     let directory = tempfile::tempdir().unwrap();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let node = Process::start(directory.path(), &[], &[]).await.unwrap();
     node.api().await;
-    run_script("customer.mjs", &node, "").await;
+    run_script(script, &node, "").await;
 }

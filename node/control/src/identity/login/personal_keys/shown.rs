@@ -63,7 +63,7 @@ impl Logins {
     }
 
     /// The same with code for those of its Services that the person may use.
-    pub(super) fn with_snippets(&self, session: &Arc<SessionEntry>, key: &Credential) -> OwnKey {
+    pub fn with_snippets(&self, session: &Arc<SessionEntry>, key: &Credential) -> OwnKey {
         let mut own = self.own_key(session, key);
         let access = own.access.clone().unwrap_or_default();
         for service in access.services.iter().take(SERVICES_WITH_SNIPPETS_MAX) {
