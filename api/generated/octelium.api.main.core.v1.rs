@@ -13537,7 +13537,7 @@ pub struct ListCredentialOptions {
     /// Those of this User only.
     #[prost(message, optional, tag = "2")]
     pub user_ref: ::core::option::Option<super::super::meta::v1::ObjectReference>,
-    /// Only those whose name or User's name contains this text, in any case of its letters.
+    /// Only those whose name, display name or User's name contains this text, in any case of its letters.
     #[prost(string, tag = "10000")]
     pub search: ::prost::alloc::string::String,
     /// Only those of the team with this name.

@@ -177,7 +177,8 @@ fn wants_service(options: &ListServiceOptions, object: &Object) -> bool {
 
 fn wants_credential(options: &ListCredentialOptions, object: &Object) -> bool {
     let has_user = || matches!(object, Object::Credential(Credential { spec: Some(spec), .. }) if contains(&spec.user, &options.search));
-    let is_found = contains(object.name(), &options.search) || has_user();
+    let has_display_name = || object.metadata().is_some_and(|it| contains(&it.display_name, &options.search));
+    let is_found = contains(object.name(), &options.search) || has_user() || has_display_name();
     is_found && is_of_team(object, &options.team) && object.name().starts_with(&options.name_prefix)
 }
 

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use futures_util::future::join_all;
-use octelium_api::{Kind, Object, core::User, name, team::Team};
+use octelium_api::{Kind, Object, compose::key::given_name, core::User, name, team::Team};
 
 use super::{
     Console, Outcome, call, editor,
@@ -115,7 +115,11 @@ impl Row {
             Object::Credential(key) => key.spec.as_ref().map_or("", |spec| spec.user.as_str()),
             _ => object.metadata().map_or("", |metadata| metadata.description.as_str()),
         };
-        let name = if object.kind() == Kind::Service { words::service(name) } else { name };
-        Self { name: name.to_owned(), link, about: cut(about, 100) }
+        let name = match object {
+            Object::Service(_) => words::service(name),
+            Object::Credential(key) => given_name(key).unwrap_or(name),
+            _ => name,
+        };
+        Self { name: cut(name, 200), link, about: cut(about, 100) }
     }
 }

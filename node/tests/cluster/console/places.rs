@@ -80,6 +80,9 @@ async fn a_search_finds_every_kind_and_nothing_that_the_visitor_may_not_list() {
     let lead = gateway.api.with(&person(&gateway.api, "lead", &["payments-leads"]).await);
     gateway.apply(&[team("payments", json!({}))]).await;
     key(&lead, "my-orca.payments", json!({})).await.unwrap();
+    let mut titled = resource("Credential", "k-45dajz9o4m", json!({ "type": "AUTH_TOKEN", "user": "lead" }));
+    titled["metadata"]["displayName"] = "Old laptop".into();
+    gateway.apply(&[titled]).await;
     let lead = browser_of(&gateway, &lead).await;
     let lister = allowed(&gateway, "lister", "'ListGroup'").await;
     let searches = ["/search?text=orca", "/search?text=olga@orca.test", "/search?text=%00%2F..%20%C3%A4*"];
@@ -119,6 +122,7 @@ async fn a_search_finds_every_kind_and_nothing_that_the_visitor_may_not_list() {
     assert_shows(&found, &links, &["orca-8", "hidden-value"]);
     assert_shows(&root.click(&found, "All 11").await, &["orca-8"], &[]);
     assert_shows(&visit(&root, "/search?text=My+Orca").await, &["/console/key?name=my-orca.payments"], &[]);
+    assert_shows(&visit(&root, "/search?text=laptop").await, &["/console/key?name=k-45dajz9o4m"], &[]);
     assert_shows(&visit(&lister, "/search?text=orca").await, &["orca-leads"], &["olga", "big-orca", "All 11"]);
     assert_eq!(seen_by_lead().await, before);
 
