@@ -32,6 +32,9 @@ pub struct ListBalancesResponse {
     /// Whether the latest spending may be missing, because a node didn't report it.
     #[prost(bool, tag = "4")]
     pub is_incomplete: bool,
+    /// Whether the caller has more than 100 keys, so that only 100 were looked at.
+    #[prost(bool, tag = "5")]
+    pub has_more_keys: bool,
 }
 impl ::prost::Name for ListBalancesResponse {
     const NAME: &'static str = "ListBalancesResponse";

@@ -279,7 +279,8 @@ impl Admission<'_> {
         let demand = Demand { limit, needed, is_hidden: self.is_hidden(limit), unix_nanos: self.unix_nanos };
         let (rejection, standing) = refuse(proxy, &demand, refused);
         reservations.extend(standing.map(|standing| self.reservation(limit, None, standing)));
-        Err(budgets::with_advice(rejection, limit, self.spender.session))
+        // An API's callers may be customers, who have no administrator to ask.
+        Err(budgets::with_advice(rejection, limit, None))
     }
 }
 

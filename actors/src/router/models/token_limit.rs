@@ -211,6 +211,9 @@ impl TokenLimit {
                 format!("set member {user} --team {team} --amount AMOUNT")
             }
             _ if self.takes_exceptions => format!("create exception {user} --budget {budget} --amount AMOUNT"),
+            None if self.part.is_empty() && self.team.as_deref() == Some(budget) => {
+                format!("set team {budget} --budget AMOUNT")
+            }
             _ if self.part.is_empty() => format!("set budget {budget} --total AMOUNT"),
             _ => return None,
         };

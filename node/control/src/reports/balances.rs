@@ -29,6 +29,9 @@ use crate::{
     change::{plan::key, rejection::Rejection, rights::Own},
 };
 
+/// The most keys of a person that are looked at. Each is tried at every Service.
+const KEYS_MAX: usize = 100;
+
 /// The balances of a person's Session and of their API keys, or those of one key.
 ///
 /// # Errors
@@ -53,8 +56,9 @@ pub(crate) async fn list(
         }
 
         let keys = keys_of(&inner, &moment, &own.session);
-        let of_keys = keys.iter().map(|key| (&**key, credential_of(key)));
-        moment.balances(&Vec::from_iter([(&*own.session, None)].into_iter().chain(of_keys)))
+        let of_keys = keys.iter().take(KEYS_MAX).map(|key| (&**key, credential_of(key)));
+        let listed = moment.balances(&Vec::from_iter([(&*own.session, None)].into_iter().chain(of_keys)));
+        ListBalancesResponse { has_more_keys: keys.len() > KEYS_MAX, ..listed }
     });
     let mut listed = listing.await.map_err(|_| stops())?;
 
@@ -73,13 +77,13 @@ fn narrow_for_key(balance: &mut Balance) {
     }
 }
 
-/// The Sessions of the User's API keys that still work.
+/// The Sessions of the User's API keys that still work, up to one more than [`KEYS_MAX`].
 fn keys_of(inner: &Inner, moment: &Moment, session: &SessionEntry) -> Vec<Arc<SessionEntry>> {
     let keys = moment.state.owned_by(Kind::Session, &session.user.reference.uid).filter_map(|stored| {
         let is_key = matches!(&stored.object, Object::Session(session) if key::is_of_key(session));
         inner.store.views.sessions.get(Uuid::parse_str(stored.object.uid()).ok().filter(|_| is_key)?.as_u128())
     });
-    keys.filter(|key| gate::ended(key, moment.unix_nanos / 1_000_000_000).is_none()).collect()
+    keys.filter(|key| gate::ended(key, moment.unix_nanos / 1_000_000_000).is_none()).take(KEYS_MAX + 1).collect()
 }
 
 /// The name of the Credential that a Session was begun with.

@@ -38,6 +38,8 @@ struct Usage {
     /// The link to its calls, if the page is about one key.
     calls_of_key: Option<String>,
     is_current: bool,
+    /// Whether the budgets of some keys are left out.
+    has_more_keys: bool,
     /// Whether the person may call models, or has.
     has_models: bool,
     /// Whether any of their requests can cost money.
@@ -230,6 +232,7 @@ pub(crate) async fn show(visit: &mut Visit) -> Outcome {
         chart_title,
         chart,
         is_current: !own.is_incomplete,
+        has_more_keys: own.has_more_keys,
         has_models: (own.has_models && key.is_empty()) || !models.is_empty(),
         has_cost: has_price || total.micro_dollars > 0 || !models.is_empty(),
         total: (total.requests > 0).then(|| usage_row(&total, total_money)),

@@ -205,6 +205,18 @@ async fn a_key_sees_only_what_it_can_spend() {
 }
 
 #[tokio::test]
+async fn a_person_with_very_many_keys_is_told_that_some_are_left_out() {
+    let Some(office) = Office::around(Gateway::start().await).await else { return };
+    for number in 0..100 {
+        office.key(&format!("key-{number}"), "ann").await;
+    }
+    assert_eq!(office.run(&office.gateway.ann, "get budgets").await.errors, "");
+
+    office.key("last", "ann").await;
+    assert_shows(&office.run(&office.gateway.ann, "get budgets").await.errors, &["too many keys"], &[]);
+}
+
+#[tokio::test]
 async fn a_lead_sees_her_teams_and_her_own() {
     let Some(office) = Office::around(Gateway::start().await).await else { return };
     let Office { gateway, .. } = &office;
@@ -241,6 +253,10 @@ async fn a_lead_sees_her_teams_and_her_own() {
     let advice = "an owner of team `payments` to run `octeliumctl set member ann --team payments --amount AMOUNT`";
     assert_shows(&office.run(&gateway.ann, "describe budget members.payments").await.ok(), &[advice], &[]);
     office.run(&lea, "set member ann --team payments --amount 3").await.ok();
+
+    gateway.apply(&[budget("payments", json!({ "for": { "team": "payments" }, "total": 500 }))]).await;
+    let advice = "an administrator to run `octeliumctl set team payments --budget AMOUNT`";
+    assert_shows(&office.run(&gateway.ann, "describe budget payments").await.ok(), &[advice], &[]);
 
     // A customer of the team's API doesn't learn how much business it does.
     let orders = open_service("orders.payments", &upstream.url(), json!({ "price": "0.5" }));

@@ -29,6 +29,9 @@ pub(super) async fn fetch(cluster: &mut Cluster, query: &Query<'_>) -> anyhow::R
     if listed.is_incomplete {
         output::warning("a node didn't report in time, so less may be left than this shows");
     }
+    if listed.has_more_keys {
+        output::warning("you have too many keys to list the Budgets of all; each key can ask for its own");
+    }
     let mut all = listed.balances;
     listing::select("Budget of yours named", &mut all, &query.names, |balance| &balance.name)?;
 
