@@ -37,9 +37,12 @@ export async function ctl(...args) {
   return (await run(octeliumctl, args, { ...cluster, ...root })).stdout.trim();
 }
 
+/** Runs octeliumctl in the home of somebody with this name. */
+export const commandLine = (name, args, variables = {}) => run(octeliumctl, args, { ...cluster, OCTELIUM_HOME: path.join(home, name), ...variables });
+
 /** Runs a person's `octeliumctl login`, and hands the URL that it shows to `approve`. Returns what it prints. */
-export async function logInCommandLine(approve) {
-  const running = run(octeliumctl, ["login", "--web"], { ...cluster, OCTELIUM_HOME: path.join(home, "person"), BROWSER: "true" });
+export async function logInCommandLine(approve, name = "person") {
+  const running = commandLine(name, ["login", "--web"], { BROWSER: "true" });
   const shown = new Promise((resolve) => {
     createInterface(running.child.stderr).on("line", (line) => line.trim().startsWith(PORTAL) && resolve(line.trim()));
   });

@@ -42,6 +42,12 @@ async fn a_developer_gets_from_a_first_key_to_a_lost_laptop_without_an_administr
 }
 
 #[tokio::test]
+async fn a_developer_and_a_lead_do_their_first_months_tasks_without_an_administrator() {
+    avoid_midnight().await;
+    run_on_new_node("self_service.mjs").await;
+}
+
+#[tokio::test]
 async fn a_models_markdown_is_formatted_but_runs_and_loads_nothing() {
     run_on_new_node("markdown.mjs").await;
 }
