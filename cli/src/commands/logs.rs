@@ -169,6 +169,13 @@ impl Filter {
             ..AccessLogFilter::default()
         })
     }
+
+    /// The same, with the stored name of a key that the caller calls otherwise.
+    pub(super) async fn resolved(&self, cluster: &mut Cluster, is_for_person: bool) -> anyhow::Result<AccessLogFilter> {
+        let filter = self.message(is_for_person)?;
+        let key = Box::pin(given_names::stored(cluster, self.key.as_deref().unwrap_or_default())).await?;
+        Ok(AccessLogFilter { key: key.to_lowercase(), ..filter })
+    }
 }
 
 /// A lead reads her own requests beside her teams'. A script that bills a team must get only the team's.
@@ -192,12 +199,10 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 }
 
 async fn print(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let key = Box::pin(given_names::stored(cluster, arguments.filter.key.as_deref().unwrap_or_default())).await?;
     let filter = AccessLogFilter {
-        key: key.to_lowercase(),
         decision: arguments.decision.clone().unwrap_or_default(),
         content: arguments.content.clone().unwrap_or_default(),
-        ..arguments.filter.message(arguments.out.is_none())?
+        ..arguments.filter.resolved(cluster, arguments.out.is_none()).await?
     };
     let mut reader = Reader {
         shows_ids: filter.failed || arguments.content.is_some(),

@@ -64,7 +64,8 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
 }
 
 async fn fetch(cluster: &mut Cluster, arguments: &Arguments) -> anyhow::Result<Summary> {
-    let mut request = SummarizeAccessLogRequest { filter: Some(arguments.filter.message(arguments.out.is_none())?) };
+    let filter = arguments.filter.resolved(cluster, arguments.out.is_none()).await?;
+    let mut request = SummarizeAccessLogRequest { filter: Some(filter) };
     let summary = cluster.control(async |control| control.summarize_access_log(request.clone()).await).await;
     if !summary.as_ref().is_err_and(super::logs::is_unknown_field) {
         return summary;

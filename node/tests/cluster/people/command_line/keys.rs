@@ -79,6 +79,7 @@ async fn two_people_each_have_a_laptop_and_an_administrator_sees_whose() {
         Some(alice.run("octeliumctl logs --key laptop").await.ok()).filter(|records| records.contains("wiki"))
     })
     .await;
+    alice.run("octeliumctl top --key laptop -o json").await.ok();
 
     says(&alice.run("octeliumctl delete key laptop --dry-run").await, 0, &["(dry run)"]);
     says(&alice.run("octeliumctl delete key laptop").await, 0, &["Key `laptop` deleted"]);
