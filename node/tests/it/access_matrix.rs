@@ -47,6 +47,7 @@ const LEGEND: &str = "\
 #   allow-all, deny-all   the policies of these names
 #   api:user, ListUser, service:*
 #                         may do everything, in a Session with the scope `api:user`, `api:core.MainService/ListUser`, `service:*`
+#   people, money         the roles of these names
 ";
 
 /// The kinds of callers, in the order of the columns, with their tokens; each is somebody else.
@@ -89,6 +90,8 @@ async fn callers(cluster: &Cluster) -> Vec<(&'static str, Option<String>)> {
         ("api:user", with_scope("scope-user", "api:user").await),
         ("ListUser", with_scope("scope-list-user", "api:core.MainService/ListUser").await),
         ("service:*", with_scope("scope-service", "service:*").await),
+        ("people", with_policy("people", "role/people").await),
+        ("money", with_policy("money", "role/money").await),
     ]
 }
 
@@ -177,7 +180,8 @@ async fn check_console(cluster: &Cluster, (caller, token): &(&str, Option<String
         let shown = visit(&browser, page).await;
         let is_shown = shown.status == 200 && shown.text().contains("<nav");
         // Without a Policy, a method shows only what is the caller's own, and that doesn't open the console.
-        assert_eq!(is_shown, expected[at] == "allowed" && *caller != "no-policy", "{caller} opens {page}: {shown:?}");
+        let is_own_view = method == "ReadAccessLog" && ["no-policy", "people", "money"].contains(caller);
+        assert_eq!(is_shown, expected[at] == "allowed" && !is_own_view, "{caller} opens {page}: {shown:?}");
     }
 }
 
