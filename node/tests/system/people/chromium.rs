@@ -30,6 +30,15 @@ async fn a_member_is_charged_to_her_team_and_leaves_nothing_to_her_namesake() {
 }
 
 #[tokio::test]
+async fn a_lead_invites_a_newcomer_gives_her_an_amount_and_removes_her() {
+    let directory = tempfile::tempdir().unwrap();
+    rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
+    let node = Process::start(directory.path(), &[], &[]).await.unwrap();
+    node.api().await;
+    run_script("invitations.mjs", &node, "").await;
+}
+
+#[tokio::test]
 async fn an_invited_customer_reads_the_documentation_makes_a_key_uses_up_the_plan_and_sees_why() {
     avoid_midnight().await;
     run_on_new_node("customer.mjs").await;
