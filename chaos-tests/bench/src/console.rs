@@ -56,6 +56,9 @@ const MORE_PAGES: &[&str] = &[
     "/console/person?name=person-0",
     "/console/key?name=person-0-laptop",
     "/console/team?name=team-0",
+    "/console/search?text=person-1",
+    "/console/search?text=no-such-name",
+    "/console/traffic?team=team-0",
 ];
 /// The values of these parameters choose another kind of page.
 const CHOICES: [&str; 3] = ["tab", "by", "kind"];
