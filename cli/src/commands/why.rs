@@ -186,6 +186,9 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     if arguments.content {
         return print_content(cluster, &explanation.decision_id, arguments.out).await;
     }
+    if words.is_empty() && arguments.out.is_none() {
+        output::note(&format!("the last failure is that of request {}", output::plain(&explanation.decision_id)));
+    }
     let verdict = explanation.verdict();
     Ok(output::result(&match arguments.out {
         Some(format) => {

@@ -104,6 +104,8 @@ async fn a_person_sees_all_her_own_and_a_key_only_itself_at_any_node() {
     let asked = CreatePersonalKeyRequest { name: "laptop".into(), services: vec!["ai".into()], ..Default::default() };
     let laptop = ann.control().create_personal_key(asked).await.unwrap().into_inner().token;
     let issued = key_of(gateway, "ann", "issued", json!({})).await;
+    // A later change that all nodes go by shows that they know both tokens.
+    gateway.apply(&[resource("Group", "later", json!({}))]).await;
 
     let by_login = send(gateway, call("gpt-ok", &gateway.ann)).await;
     let by_laptop = send(gateway, call("gpt-ok", &laptop).on(1)).await;
@@ -112,6 +114,11 @@ async fn a_person_sees_all_her_own_and_a_key_only_itself_at_any_node() {
     let of_bob = send(gateway, call("gpt-s400", &gateway.bob).on(1)).await;
     send(gateway, call("gpt-ok", &gateway.bob).on(1)).await;
 
+    until("the usage of all nodes", async || {
+        let request = SummarizeUsageRequest { by: vec!["user".into()], ..Default::default() };
+        ann.control().summarize_usage(request).await.unwrap().into_inner().warnings.is_empty().then_some(())
+    })
+    .await;
     assert_eq!(usage(ann, "user,provider", of(Whose::Unset)).await.unwrap(), "ann/=1800 =1800");
     reads(ann, Whose::Unset, &[&by_login, &by_laptop, &failed, &by_issued]).await;
     assert_eq!(why(ann, "").await.unwrap().decision_id, failed);
