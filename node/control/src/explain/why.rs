@@ -98,7 +98,7 @@ pub(crate) fn reader(inner: &Inner) -> Result<Arc<dyn Reader>, Rejection> {
 }
 
 pub(crate) async fn decision(
-    inner: &Inner,
+    inner: &Arc<Inner>,
     actor: &Actor,
     request: &Request<ExplainDecisionRequest>,
 ) -> Result<Explanation, Rejection> {
@@ -124,15 +124,16 @@ pub(crate) async fn decision(
     };
     match (found, own()) {
         (Err(error), Ok(own)) if rights.scope != Scope::All => {
-            let explained = own::by_id(inner, &own.for_known_id(), id).await;
-            explained.map_err(|own| if own.code() == Code::NotFound { error } else { own })
+            let found = find(inner, access_log::Reader::own(&own.for_known_id()), id).await;
+            let record = found.map_err(|own| if own.code() == Code::NotFound { error } else { own })?;
+            Ok(own::explain(inner, &record, actor.rights().own_in("ListBalances").ok()).await)
         }
         (found, _) => replay(inner, actor, rights, found?).await,
     }
 }
 
 /// The caller's own last failure, with its rules if the caller may read that record by another right.
-async fn last_failure(inner: &Inner, actor: &Actor, rights: Rights, own: &Own) -> Result<Explanation, Rejection> {
+async fn last_failure(inner: &Arc<Inner>, actor: &Actor, rights: Rights, own: &Own) -> Result<Explanation, Rejection> {
     let (abridged, warnings) = own::last_failure(inner, own).await?;
     let reader = access_log::Reader::new(actor, &rights.scope);
     let is_readable =
@@ -140,7 +141,7 @@ async fn last_failure(inner: &Inner, actor: &Actor, rights: Rights, own: &Own) -
     let mut all = if is_readable {
         replay(inner, actor, rights, find(inner, reader, abridged.text("/metadata/id")).await?).await?
     } else {
-        own::explain(&abridged)
+        own::explain(inner, &abridged, actor.rights().own_in("ListBalances").ok()).await
     };
     all.notes.extend(own::caveats(warnings));
     Ok(all)

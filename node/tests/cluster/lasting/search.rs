@@ -180,7 +180,8 @@ async fn after_a_restart_everyone_finds_what_is_theirs_and_namesakes_nothing() {
         let all = format!("{own:?}");
         assert!(own.summary == summary && !all.contains("hidden") && !all.contains("allow-all"), "{all}");
     }
-    assert_eq!(page(&ann, &of_user("ann"), 1, "").await.unwrap_err().code(), Code::PermissionDenied);
+    let own = page(&ann, &everything, 100, "").await.unwrap();
+    assert!(own.is_own && !own.records.concat().contains("hidden"), "{own:?}");
     let barred = inline(&[rule("DENY", "ctx.request.grpc.method == 'ReadAccessLog'")]);
     root.apply(&[resource("Group", "staff", json!({ "authorization": barred })), shop("interns")]).await;
     assert_eq!(why(&ann, &failed).await.unwrap_err().code(), Code::PermissionDenied);

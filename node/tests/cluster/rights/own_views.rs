@@ -287,6 +287,28 @@ async fn a_deny_rule_or_the_setting_closes_own_views_and_a_task_has_none() {
 }
 
 #[tokio::test]
+async fn why_names_the_budget_that_is_used_up_and_where_to_find_models() {
+    let gateway = &Gateway::serving(json!({})).await;
+    let ann = &gateway.api.with(&gateway.ann);
+    let mut keys = Vec::new();
+    for name in ["aside", "work"] {
+        keys.push(key_of(gateway, "ann", name, json!({})).await);
+        let budget = json!({ "for": { "key": name }, "every": "MONTH", "total": 0.0006 });
+        gateway.apply(&[resource("Budget", &format!("of-{name}"), budget)]).await;
+    }
+    for key in [&keys[0], &keys[1], &keys[1]] {
+        send(gateway, call("gpt-ok", key)).await;
+    }
+    for api in [ann, &gateway.api.with(&keys[1])] {
+        let told = until("the refusal", async || why(api, "").await.ok()).await;
+        assert!(told.summary.contains("`of-work`") && told.advice.contains("administrator"), "{told:?}");
+    }
+
+    let unknown = send(gateway, call("unknown", &gateway.ann)).await;
+    assert!(why(ann, &unknown).await.unwrap().advice.contains("get models"));
+}
+
+#[tokio::test]
 async fn the_commands_answer_for_a_person_and_for_a_key_alone() {
     let gateway = &Gateway::serving(json!({})).await;
     let Some(ctl) = Ctl::new(gateway).await else { return };

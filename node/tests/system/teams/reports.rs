@@ -210,7 +210,8 @@ async fn a_team_reads_the_records_and_figures_of_its_services_and_users() {
         denied(api.list_rate_limits(ListRateLimitsRequest { selector, ..Default::default() }).await, outside);
         denied(api.list_prices(ListPricesRequest { service, ..Default::default() }).await, outside);
     }
-    denied(root.with(&company.bot).control().read_access_log(ReadAccessLogRequest::default()).await, "a policy");
+    let request = ReadAccessLogRequest { limit: 1, ..Default::default() };
+    assert!(root.with(&company.bot).control().read_access_log(request).await.unwrap().into_inner().is_own);
 }
 
 fn selector(service: &str, plugin: &str) -> Option<RateLimitSelector> {

@@ -56,7 +56,9 @@ async fn a_key_has_only_the_roles_that_it_was_made_with() {
                 || path.ends_with("/ListPermissions")
                 || path.ends_with("/ListEvents")
                 || path.contains("Task")
-                || path.ends_with("/ClearMarks"),
+                || path.ends_with("/ClearMarks")
+                || ["AccessLog", "Usage"].iter().any(|own| path.ends_with(&format!("/Summarize{own}")))
+                || ["/ReadAccessLog", "/ExplainDecision", "/ListBalances"].iter().any(|own| path.ends_with(own)),
             "{path}"
         );
     }
