@@ -9,6 +9,7 @@ use super::{
     Labels, Row, Sums,
     block::{self, Block},
     limits::Limits,
+    month_of,
     pages::{Key, Pages, Unpacked},
     quotas::Quotas,
     table::Table,
@@ -145,7 +146,10 @@ impl OpenRows {
     pub fn visit_user(&self, days: RangeInclusive<u32>, user: &str, mut visit: impl FnMut(&Labels, &Sums)) {
         // The User is the first field of an encoded caller.
         let prefix = Labels { user: user.to_owned(), ..Labels::default() }.encode_to_vec();
-        for day in days {
+        // A day without rows would cost the page before it.
+        let last_day = self.rows.last_day();
+        let may_have_rows = |day: &u32| !self.table.is_monthly() || month_of(*day).start() == day;
+        for day in days.take_while(|day| Some(*day) <= last_day).filter(may_have_rows) {
             self.rows.of_callers(day, &prefix).for_each(|page| visit_page(&page, &(day..=day), &mut visit));
         }
     }

@@ -151,6 +151,11 @@ impl<V: Message + Default> Pages<V> {
         self.pages.get_min().map(|(first, _)| first.day)
     }
 
+    pub fn last_day(&self) -> Option<u32> {
+        let page = self.pages.get_max()?.1.unpack::<V>();
+        page.encoded().last().map(|(key, _)| key.day)
+    }
+
     pub fn get(&self, key: &Key) -> Option<V> {
         let page = self.pages.get_prev(key)?.1.unpack::<V>();
         let wanted = key.borrowed();
