@@ -49,7 +49,7 @@ pub use self::{
     queue::QUEUE_BYTES_MAX,
     search::{Order, Query, Searched},
     share::{Owner, Share},
-    terms::{Position, Term},
+    terms::{Position, Term, lines_with},
 };
 use crate::{
     gaps::{Cause, Data, Gap, Gaps},

@@ -280,7 +280,9 @@ impl Search<'_> {
         let lines = reader.lines(&compressed).ok_or_else(|| io::Error::new(InvalidData, "a frame is damaged"))?;
         self.work_bytes += lines.len() as u64;
         let mut hashes = Vec::new();
-        for line in terms::lines(lines) {
+        // A caller's name comes after a Service's, and is rarer.
+        let text = self.texts.last().map(|text| text.needle().to_vec()).unwrap_or_default();
+        for line in terms::lines_with(lines, &text) {
             if self.texts.iter().all(|text| text.find(line).is_some())
                 && self.has_terms(line, &mut hashes)
                 && let Some(key) = Position::of(line).map(|position| self.order.key(position))

@@ -311,6 +311,17 @@ pub(super) fn names_keys(lines: &[u8]) -> bool {
     memmem::find(&lines[..lines.len().min(VERSION_BYTES)], br#""recordVersion":"#).is_some()
 }
 
+/// The lines that have this text, with their ends. The others aren't even told apart, which halves the work.
+pub fn lines_with<'a>(mut bytes: &'a [u8], text: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+    let finder = Finder::new(text);
+    std::iter::from_fn(move || {
+        let at = finder.find(bytes)?;
+        let (through, after) = bytes.split_at(at + memchr(b'\n', &bytes[at..])? + 1);
+        bytes = after;
+        Some(&through[memchr::memrchr(b'\n', &through[..at]).map_or(0, |end| end + 1)..])
+    })
+}
+
 /// Each line with its end.
 pub(super) fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut start = 0;

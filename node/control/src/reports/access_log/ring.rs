@@ -10,8 +10,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use memchr::{memchr, memchr_iter, memmem::Finder, memrchr};
 use octelium_http::occupancy::{Occupancy, WhenFull};
+use octelium_records::access::lines_with;
 use parking_lot::Mutex;
 
 /// JSON lines. A position counts the bytes that were ever added.
@@ -159,30 +159,16 @@ impl Span {
     /// Each with its position, and with its line end.
     pub fn lines(&self) -> impl Iterator<Item = (u64, &[u8])> {
         self.chunks.iter().flat_map(|(position, chunk)| {
-            memchr_iter(b'\n', chunk).scan(0, move |next, end| {
+            memchr::memchr_iter(b'\n', chunk).scan(0, move |next, end| {
                 let start = std::mem::replace(next, end + 1);
                 Some((position + start as u64, &chunk[start..=end]))
             })
         })
     }
 
-    /// Those that have this text, which is no line end. The others aren't even told apart.
+    /// Those that have this text.
     pub fn lines_with<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a [u8]> {
-        let finder = Finder::new(text);
-        let mut chunks = self.chunks.iter();
-        let mut rest: &'a [u8] = &[];
-        std::iter::from_fn(move || {
-            loop {
-                let found = finder.find(rest).and_then(|at| Some((at, at + memchr(b'\n', &rest[at..])?)));
-                let Some((at, end)) = found else {
-                    rest = &chunks.next()?.1[..];
-                    continue;
-                };
-                let (through, after) = rest.split_at(end + 1);
-                rest = after;
-                return Some(&through[memrchr(b'\n', &through[..at]).map_or(0, |end| end + 1)..]);
-            }
-        })
+        self.chunks.iter().flat_map(move |(_, chunk)| lines_with(chunk, text.as_bytes()))
     }
 }
 
