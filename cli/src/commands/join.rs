@@ -100,7 +100,7 @@ pub(crate) async fn leave(cluster: &mut Cluster, Leave { team }: &Leave) -> anyh
     Ok(output::result(&format!("{}\n", plain(&message)))?)
 }
 
-async fn own_teams(cluster: &mut Cluster) -> anyhow::Result<ListOwnTeamsResponse> {
+pub(super) async fn own_teams(cluster: &mut Cluster) -> anyhow::Result<ListOwnTeamsResponse> {
     Box::pin(cluster.control(async |control| control.list_own_teams(ListOwnTeamsRequest {}).await)).await
 }
 

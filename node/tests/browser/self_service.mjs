@@ -99,6 +99,7 @@ await step("7. she adds a colleague, who agrees, and the team pays", async () =>
   assert.equal(await callModel(keys.mia, "fast"), 403);
   assert.match(await mia.prints("get invitations"), /^payments +lea/m);
   await mia.run("join payments --yes");
+  assert.match(await mia.prints("get teams"), /^payments +member\nresearch +member/m);
   keys.miaForTeam = await mia.key("create key work --service ai --team payments");
   assert.deepEqual([await callModel(keys.miaForTeam, "fast"), await callModel(keys.mia, "lab")], [200, 200]);
   assert.match(await lea.prints("get usage --team payments --by user"), /^mia .* 1\.00/m);

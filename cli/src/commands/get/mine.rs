@@ -169,7 +169,7 @@ impl<'a> Query<'a> {
 
 /// Whether the caller may list and get resources of this kind. It is empty if the server doesn't say, so that the command then
 /// works or fails by itself.
-async fn permissions(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<ListPermissionsResponse> {
+pub(super) async fn permissions(cluster: &mut Cluster, kind: Kind) -> anyhow::Result<ListPermissionsResponse> {
     let question = |verb: &str| Question { verb: verb.to_owned(), kind: kind.name().to_owned(), name: String::new() };
     let questions = vec![question("list"), question("get")];
     let request = ListPermissionsRequest { questions, skip_latest: true, ..Default::default() };

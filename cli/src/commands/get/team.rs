@@ -1,21 +1,26 @@
-//! `get teams`: the Namespaces that have a team.
+//! `get teams`: the Namespaces that have a team, or the teams that the caller is in.
 
 use clap_complete::ArgValueCompleter;
 use octelium_api::{
     Kind, Object,
+    control::{Membership, permission::Answer},
     core::namespace::spec::team::{Members, SharedService},
     manifest,
     meta::CommonListOptions,
     team::Team,
 };
+use serde_json::{Value, json};
 
+use super::mine;
 use crate::{
+    commands::join::own_teams,
     listing::{self, Listing, Row, Verb, View},
     names, output, pages,
     session::Cluster,
 };
 
 const COLUMNS: [&str; 7] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Models", "Locked"];
+const OWN_COLUMNS: [&str; 3] = ["Name", "Roles", "Groups"];
 
 /// Which teams.
 #[derive(Debug, clap::Args)]
@@ -23,6 +28,9 @@ pub struct Arguments {
     /// Only the teams with these names
     #[arg(value_name = "NAME", add = ArgValueCompleter::new(names::complete))]
     names: Vec<String>,
+    /// Print the teams that you are in. This needs no permission
+    #[arg(long)]
+    mine: bool,
     #[command(flatten)]
     view: View,
 }
@@ -32,6 +40,9 @@ pub struct Arguments {
 /// # Errors
 /// If there is no such team, or the server refuses.
 pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    if arguments.mine || Box::pin(reads_no_namespace(cluster)).await? {
+        return Box::pin(print_own(cluster, arguments, verb)).await;
+    }
     let mut all = Vec::new();
     if arguments.names.is_empty() {
         all = pages::all(cluster, Kind::Namespace, CommonListOptions::default(), None).await?.items;
@@ -44,6 +55,20 @@ pub(crate) async fn run(cluster: &mut Cluster, arguments: &Arguments, verb: Verb
     let document = if arguments.names.len() == 1 { output::object(&all[0]) } else { output::list(all.iter()) };
     let rows = all.iter().filter_map(Team::of).map(row).collect::<Result<_, _>>()?;
     arguments.view.print(verb, Listing { columns: &COLUMNS, rows, document, empty: "no team found\n" })
+}
+
+async fn reads_no_namespace(cluster: &mut Cluster) -> anyhow::Result<bool> {
+    let answers = mine::permissions(cluster, Kind::Namespace).await?.permissions;
+    Ok(!answers.is_empty() && answers.iter().all(|permission| permission.answer() == Answer::No))
+}
+
+async fn print_own(cluster: &mut Cluster, arguments: &Arguments, verb: Verb) -> anyhow::Result<()> {
+    let mut all = own_teams(cluster).await?.teams;
+    listing::select("team of yours named", &mut all, &arguments.names, |own| &own.team)?;
+    let row = |own: &Membership| Row::new(&own.team, vec![own.team.clone(), own.roles.join(","), own.groups.join(",")]);
+    let rows = all.iter().map(row).collect();
+    let document = json!({ "items": all.iter().map(manifest::message_to_json).collect::<Value>() });
+    arguments.view.print(verb, Listing { columns: &OWN_COLUMNS, rows, document, empty: "You are in no team\n" })
 }
 
 fn row(Team { name, spec, is_locked, joined, .. }: Team<'_>) -> anyhow::Result<Row> {
