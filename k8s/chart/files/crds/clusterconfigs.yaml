@@ -935,7 +935,7 @@ spec:
                 nullable: true
                 properties:
                   personalKeyDuration:
-                    description: "Lets people make API keys for themselves in the portal, which last this long; at most 730 days. Default: they can't."
+                    description: "Lets people make API keys for themselves, which last this long or less; at most 730 days. Default: they can't."
                     nullable: true
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
@@ -1380,6 +1380,10 @@ spec:
                 description: Policies for every request to any Service and to the API.
                 nullable: true
                 properties:
+                  disableOwnViews:
+                    description: "Keeps people and keys from seeing their own usage, calls and limits without a Policy or a role, at the API and in the portal. Default: false. Since level 31."
+                    nullable: true
+                    type: boolean
                   explicitAdministrators:
                     description: "Only ALLOW rules that name the control API let anybody administer. Default: false. Since level 14."
                     nullable: true

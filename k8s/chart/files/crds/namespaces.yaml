@@ -873,6 +873,10 @@ spec:
                         type: array
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  ownersManageMembers:
+                    description: "Lets its owners invite the cluster's people as members, and remove members. Whoever joins gets all that rules give to the team. Default: false. Since level 31."
+                    nullable: true
+                    type: boolean
                   quota:
                     description: How much it can have.
                     nullable: true
