@@ -19,6 +19,7 @@ use crate::{
     commands::login,
     exit::{self, Exit},
     keys::own::{self, Person},
+    kinds,
     output::{self, plain},
     period,
     rpc::{self, perhaps_done},
@@ -44,6 +45,15 @@ fn reason(error: &anyhow::Error) -> Option<&str> {
 async fn is_plain_key(cluster: &mut Cluster) -> bool {
     let status = Box::pin(cluster.user(async |user| user.get_status(GetStatusRequest {}).await)).await;
     status.ok().and_then(|status| status.session?.status?.key).is_some_and(|key| !key.may_administer)
+}
+
+/// Whether the key is for no team, and for a Service that the caller may not read. So it is with the role `people`.
+async fn is_service_unreadable(cluster: &mut Cluster, arguments: &Arguments) -> bool {
+    let is_of_team = name::suffix(&arguments.name).is_some() || arguments.has("team");
+    let Some(service) = arguments.list("service").first().filter(|_| !is_of_team) else { return false };
+    let service = service.as_str();
+    let found = Box::pin(cluster.core(async |core| kinds::get(core, Kind::Service, service).await)).await;
+    found.is_err_and(|error| exit::of(&error) == Exit::Denied)
 }
 
 /// Makes a personal key if the caller has asked for one, or may create no other of this name. Returns whether it has.
@@ -84,7 +94,7 @@ pub(super) async fn run(cluster: &mut Cluster, arguments: &Arguments) -> anyhow:
     // The keys that a team's owner may create end with the team's name.
     let is_beyond_rights = match person.answers.as_slice() {
         [Answer::Sometimes, Answer::No] => name::suffix(&arguments.name).is_none(),
-        [Answer::Sometimes, _] => !is_valid,
+        [Answer::Sometimes, _] => !is_valid || is_service_unreadable(cluster, arguments).await,
         _ => false,
     };
     if !is_beyond_rights {
