@@ -102,15 +102,15 @@ impl Frame {
         let all = [
             ("/", "Services"),
             ("/playground", "Playground"),
+            ("/keys", "Keys"),
+            ("/usage", "Usage"),
+            ("/calls", "My calls"),
             ("/approvals", "Approvals"),
             ("/tasks", "Tasks"),
             ("/teams", "Teams"),
             ("/sessions", "Sessions"),
             ("/authenticators", "Security"),
-            ("/keys", "Keys"),
             ("/connections", "Connections"),
-            ("/calls", "My calls"),
-            ("/usage", "Usage"),
         ];
         all.into_iter()
             .filter(|(path, _)| self.has_playground || *path != "/playground")

@@ -56,7 +56,7 @@ struct Call {
     verdict: &'static str,
     summary: Prose,
     advice: Prose,
-    /// What the search may have missed.
+    /// Such as which key has made it, or what the search may have missed.
     notes: Vec<Prose>,
     is_of_budget: bool,
     /// The page of its task.
