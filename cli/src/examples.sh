@@ -218,6 +218,7 @@ octeliumctl approve "$ID" --yes
 octeliumctl reject "$ID" --reason 'The order was refunded already'
 octeliumctl delete marks --task triage
 octeliumctl get invitations
+octeliumctl describe invitations
 octeliumctl join research --yes
 octeliumctl leave research
 octeliumctl auth device register

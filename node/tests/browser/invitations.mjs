@@ -33,6 +33,7 @@ async function logIn(account) {
 
 async function openForm(page, name) {
   await page.goto(`${PORTAL}/console/team?name=payments`);
+  await page.locator("main summary", { hasText: "More" }).click();
   await page.getByRole("link", { name }).click();
 }
 

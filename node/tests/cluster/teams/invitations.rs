@@ -266,7 +266,10 @@ async fn a_lead_invites_in_the_console_and_a_newcomer_answers_in_the_portal() {
     expect(&eve.submit(&page, "/teams", &[("do", "leave")]).await, 200, "declined");
     expect(&eve.submit(&page, "/teams", &[("do", "join")]).await, 404, "no open invitation");
     let told = story(&lea).await.join("\n");
-    assert!(told.contains("eve@example.com: Namespace payments updated (declined by eve@example.com)"), "{told}");
+    assert!(
+        told.contains("eve@example.com (self-service): Namespace payments updated (declined by eve@example.com)"),
+        "{told}"
+    );
 
     let (mia, _) = office.visit_as(claims("mia")).await;
     let offer = mia.click(&mia.open(PORTAL).await, "Review the invitation").await;

@@ -110,7 +110,7 @@ async fn a_lead_invites_limits_and_removes_a_colleague() {
     Box::pin(amounts_bind_only_the_teams_work(&company, &for_team, &own)).await;
 
     // Neither the team's manifest nor a restart touches those who have joined.
-    let manifest = company.run("admin", "export namespace payments").await.ok();
+    let manifest = company.run("admin", "export namespaces -o yaml").await.ok();
     assert!(!manifest.contains("mia"), "{manifest}");
     company.gateway.api.apply_text(&manifest).await;
     company.gateway.nodes[1].process.take().unwrap().kill().await;
@@ -123,9 +123,10 @@ async fn a_lead_invites_limits_and_removes_a_colleague() {
     Box::pin(owners_remove_only_plain_members(&company, &for_team, &own)).await;
 
     let story = story(&company.gateway.api).await.join("\n");
-    for line in
-        ["lea: Namespace payments updated (invited mia@example.com)", "mia: Namespace payments updated (joined by mia)"]
-    {
+    for line in [
+        "lea: Namespace payments updated (invited mia@example.com)",
+        "mia (self-service): Namespace payments updated (joined by mia)",
+    ] {
         assert!(story.contains(line), "{story}");
     }
     company.says("lea", "history namespace payments", 0, "removed mia").await;
@@ -161,7 +162,7 @@ async fn an_invitation_tells_nothing_and_needs_consent(company: &Company) {
 
     company.says("lea", "get user mia", 5, "").await;
     company.says("lea", "lock user mia", 5, "").await;
-    company.says("lea", "invite mia", 5, "").await;
+    company.says("lea", "delete user mia", 5, "").await;
 }
 
 async fn amounts_bind_only_the_teams_work(company: &Company, for_team: &str, own: &str) {
@@ -197,7 +198,7 @@ async fn owners_remove_only_plain_members(company: &Company, for_team: &str, own
     company
         .says("lea", "delete member dev --team payments", 1, "`octeliumctl delete member dev --group developers`")
         .await;
-    company.says("dev", "leave payments", 1, "through Group developers").await;
+    company.says("dev", "leave payments", 6, "through Group developers").await;
     company.says("lea", "delete member lea --team payments", 1, "as an owner").await;
     company.says("lea", "delete member sam --team payments", 0, "manifest").await;
     let known = company.says("lea", "delete member eve --team payments", 3, "neither").await;
