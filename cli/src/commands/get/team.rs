@@ -19,7 +19,7 @@ use crate::{
     session::Cluster,
 };
 
-const COLUMNS: [&str; 7] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Models", "Locked"];
+const COLUMNS: [&str; 7] = ["Name", "Owners", "Members", "Viewers", "Shared Services", "Locked", "Models"];
 const OWN_COLUMNS: [&str; 3] = ["Name", "Roles", "Groups"];
 
 /// Which teams.
@@ -83,8 +83,8 @@ fn row(Team { name, spec, is_locked, joined, .. }: Team<'_>) -> anyhow::Result<R
         members,
         viewers,
         shared.join(","),
-        models(&spec.shared_services),
         locked.to_owned(),
+        models(&spec.shared_services),
     ];
     Row::new(name, cells).with("Spec", &manifest::message_to_json(spec))
 }
