@@ -104,19 +104,29 @@ fn stored_name(label: &str, user: &str) -> String {
     name::Derived::new(&stem).beside(user).with(&random::alphanumeric(RANDOM_CHARS))
 }
 
-/// A key has only its User's rules and Budgets, so it would escape those of the Credential with which the person has logged in.
+/// A key has only its User's rules and Budgets, so it would escape those of the person's Session, or of the Credential that began it.
 fn check_login(state: &State, session: &SessionEntry) -> Result<(), Refusal> {
-    let Some(by) = session.status().and_then(|status| status.credential_ref.as_ref()) else { return Ok(()) };
+    let by = session.status().and_then(|status| status.credential_ref.as_ref());
     let own = &session.session.stored().object;
     let has_rules = !own.attached_policies().is_empty() || !own.inline_policies().is_empty();
-    let has_budget = state.count_with_term(Kind::Budget, Term::BudgetOf(Subject::Key(&by.name))) > 0;
+    let has_budget =
+        by.is_some_and(|by| state.count_with_term(Kind::Budget, Term::BudgetOf(Subject::Key(&by.name))) > 0);
     if has_rules || has_budget {
         return Err(Reason::NotAdmitted.because(
-            "the token that you have logged in with has Policies or a Budget of its own, which a personal key would escape; log in \
-             with a browser, or ask an administrator to run `octeliumctl create key`",
+            "your log-in has Policies or a Budget of its own, which a personal key would escape; ask an administrator to run \
+             `octeliumctl create key`",
         ));
     }
     Ok(())
+}
+
+/// The Group that pays for the key. If the log-in's Credential names one, the key must not escape that Group's Budgets.
+fn payer_of_new(session: &SessionEntry, request: &CreatePersonalKeyRequest) -> Result<String, Refusal> {
+    match &*session.credential.payer {
+        "" => Ok(request.payer.clone()),
+        fixed if request.payer.is_empty() || request.payer == fixed => Ok(fixed.to_owned()),
+        fixed => Err(Reason::Invalid.because(format!("`{fixed}` pays for your log-in, and so for its keys"))),
+    }
 }
 
 /// Whether somebody else has a say in the key. Deleting it would end its Budget or its lock, or a manifest would bring it back.
@@ -250,7 +260,7 @@ impl Logins {
                 spec: Some(credential::Spec {
                     r#type: credential::spec::Type::ApiKey.into(),
                     user: session.user.reference.name.clone(),
-                    payer: request.payer.clone(),
+                    payer: payer_of_new(session, request)?,
                     team: request.team.clone(),
                     // Its scopes keep it from the control API anyway, also on older nodes.
                     without_roles: plan.state().level() >= Level::MEMBERS,

@@ -138,9 +138,11 @@ async fn a_personal_key_gets_no_more_than_its_maker_has() {
         &["octeliumctl login"],
     );
 
-    // Nor does a key escape the rules, the Budget or the end of the token with which its maker has logged in.
+    // Nor does a key escape the rules, the Budget, the payer or the end of the token with which its maker has logged in.
     run(&root, "create policy no-deletes --deny ctx.request.http.method=='DELETE'").await.ok();
     run(&root, "create budget of-token --key metered --total 5/day").await.ok();
+    run(&root, "create group thrifty").await.ok();
+    run(&root, "create member alice --group thrifty").await.ok();
     for (name, flags, code, text) in [
         ("limited", "--policy no-deletes", 5, "would escape"),
         ("metered", "--expire-in 1d", 5, "would escape"),
@@ -148,12 +150,13 @@ async fn a_personal_key_gets_no_more_than_its_maker_has() {
     ] {
         let made = run(&root, &format!("create credential {name} --user alice {flags} -o json")).await.ok();
         let made: Value = serde_json::from_str(&made).unwrap();
+        run(&root, &format!("set credential {name} spec.payer=thrifty")).await.ok();
         let token = made["authenticationToken"]["authenticationToken"].as_str().unwrap();
         let by_token = Terminal::new(&root, name);
         by_token.run(&format!("octeliumctl login --auth-token {token}")).await.ok();
         says(&by_token.run("octeliumctl create key short --service wiki").await, code, &[text]);
     }
-    says(&alice.run("octeliumctl describe key short").await, 0, &["Expires In: 23h"]);
+    says(&alice.run("octeliumctl describe key short").await, 0, &["Expires In: 23h", "Payer: thrifty"]);
 }
 
 #[tokio::test]
