@@ -35,6 +35,8 @@ class Asker(NamedTuple):
     login: str
     key: str
     cookies: str
+    # The log-in of a colleague who owns the team.
+    lead: str
 
 
 def askers(site: Site) -> range:
@@ -85,25 +87,32 @@ async def fill(site: Site) -> None:
     await site.step("later days", range(LATER_DAYS), 1, partial(later_day, site))
 
 
-async def prepare(site: Site, person: int) -> Asker:
-    """Logs in as `octeliumctl` and as a browser, and makes a call that fails."""
-    node = site.cluster.nodes[0]
+async def log_in(site: Site, person: int) -> str:
     name = f"login-{time.time_ns()}"
     await site.cluster.apply([manifests.resource("Credential", name, {"type": "AUTH_TOKEN", "user": manifests.person_name(person)})])
     made = await site.cluster.call(CORE + "GenerateCredentialToken", {"credentialRef": {"name": name}})
-    login = await site.cluster.call(AUTHENTICATE, made["authenticationToken"])
-    cookies = await site.log_in(node, person)
+    return str((await site.cluster.call(AUTHENTICATE, made["authenticationToken"]))["accessToken"])
+
+
+async def prepare(site: Site, person: int) -> Asker:
+    """Gives the person's team a lead, logs both in, and makes a call that fails."""
+    node = site.cluster.nodes[0]
+    lead = person - person % manifests.TEAM_SIZE + 1
+    _, namespace, _ = manifests.team(manifests.team_name(person))
+    namespace["spec"]["team"]["owners"] = {"users": [manifests.person_name(lead)]}
+    await site.cluster.apply([namespace])
 
     key = site.saved.keys[person * KEYS_PER_PERSON]
     await node.http.send(f"ai.{DOMAIN}", "/v1/chat/completions", bearer(key), '{"model":"unknown","messages":[]}')
-    return Asker(login["accessToken"], key, cookies)
+    return Asker(await log_in(site, person), key, await site.log_in(node, person), await log_in(site, lead))
 
 
 View = Callable[[Site, Asker], Awaitable[Response]]
 
 
-def call(method: str, message: Json, is_by_key: bool = False) -> View:
-    return lambda site, asker: site.cluster.send(method, message, token=asker.key if is_by_key else asker.login)
+def call(method: str, message: Json, token: str = "login") -> View:
+    """`token` is a field of the Asker."""
+    return lambda site, asker: site.cluster.send(method, message, token=getattr(asker, token))
 
 
 def page(path: str) -> View:
@@ -114,8 +123,9 @@ def page(path: str) -> View:
 VIEWS: dict[str, tuple[View, str]] = {
     "usage by model": (call(CONTROL + "SummarizeUsage", {"by": ["model"]}), "model-0"),
     "usage by day": (call(CONTROL + "SummarizeUsage", {"by": ["day", "model"]}), "model-0"),
+    "a lead's usage, with the team's": (call(CONTROL + "SummarizeUsage", {"by": ["user"], "whose": "VISIBLE"}, "lead"), "person-"),
     "Budgets": (call(CONTROL + "ListBalances", {}), "team-"),
-    "a key's balance": (call(CONTROL + "ListBalances", {}, is_by_key=True), "-key-0"),
+    "a key's balance": (call(CONTROL + "ListBalances", {}, "key"), "-key-0"),
     "keys": (call(CONTROL + "ListOwnKeys", {}), "-key-1"),
     "models": (call(CONTROL + "ListOfferedModels", {}), "model-4"),
     "Services": (call("/octelium.api.main.user.v1.MainService/ListService", {}), "app-9"),
