@@ -151,7 +151,8 @@ async fn add(cluster: &mut Cluster, arguments: &Arguments, edit: Edit) -> anyhow
         return Box::pin(delegated::invite(cluster, team, &members.users, dry_run)).await;
     }
 
-    let (given, place) = (members.names(cluster, &members.users).await?, members.place());
+    let given = members.names(cluster, &members.users).await?;
+    let place = members.place();
     if let Some(group) = &members.group {
         names::find(cluster, Kind::Group, group).await?;
     }

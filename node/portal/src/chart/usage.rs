@@ -95,7 +95,8 @@ impl Breakdown<'_> {
 
     /// The costliest names with their sums, and then all others as one.
     fn series(&self) -> Vec<(Series, u64)> {
-        let (pick, mut sums) = (self.measure.pick, BTreeMap::<&str, u64>::new());
+        let pick = self.measure.pick;
+        let mut sums = BTreeMap::<&str, u64>::new();
         for row in self.rows {
             let sum = sums.entry(name_of(row)).or_default();
             *sum = sum.saturating_add(pick(row));

@@ -252,7 +252,8 @@ pub(crate) async fn show(visit: &mut Visit) -> Outcome {
     let mut rows = model_rows(paging.shown(&models), service, &search);
     rows.extend(paging.shown(&tools).iter().map(|tool| tool_row(tool, service)));
 
-    let (address, example) = (Address::of(&visit.logins, route), snippets::example(&offer.models, &asked));
+    let address = Address::of(&visit.logins, route);
+    let example = snippets::example(&offer.models, &asked);
     let metadata = route.service.stored().object.metadata().cloned().unwrap_or_default();
     let title = if metadata.display_name.is_empty() { service } else { &metadata.display_name };
     let api_has_own_ca = authority(visit, &api_host(visit)).is_some();

@@ -32,7 +32,8 @@ pub fn can_name(model: &str) -> bool {
 
 /// One word of a shell, for a text without invisible characters.
 pub fn quoted(text: &str) -> String {
-    let (mut word, mut signs) = (String::from("'"), text.chars().peekable());
+    let mut word = String::from("'");
+    let mut signs = text.chars().peekable();
     while let Some(sign) = signs.next() {
         match (sign, signs.peek()) {
             // To fish, such a backslash would be an escape even within quotes.

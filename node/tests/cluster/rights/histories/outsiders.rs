@@ -174,6 +174,7 @@ fn compare(seed: usize, work: Work, observer: Observer, before: &Answers, after:
 #[tokio::test]
 async fn no_answer_changes_with_the_work_of_outsiders() {
     for seed in seeds(DEFAULT_SEEDS) {
+        // Answers are compared over time, so no Budget may renew in between.
         tokio::time::sleep(wait_for_day()).await;
         let mut dice = Dice(seed as u64);
         let mut world = World::start().await;
