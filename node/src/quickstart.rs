@@ -448,8 +448,7 @@ fn explain_ai(config: &Config, home: &Path, screen: &ai::Screen, login: &str, is
 {summary}
 Paste in another terminal, in this directory:
   export OCTELIUM_HOME={home}{program}
-{commands}
-{login}{LAST_LINE}",
+{commands}{login}{LAST_LINE}",
         made = if is_new { "Created a cluster in" } else { "Started with the existing data in" },
         data = config.data_dir.display(),
         home = home.display(),
