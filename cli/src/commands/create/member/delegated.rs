@@ -38,7 +38,10 @@ pub(super) async fn invite(
     dry_run: &DryRun,
 ) -> anyhow::Result<()> {
     if let Some(other) = addresses.iter().find(|typed| !name::is_address(typed)) {
-        return Err(UsageError(format!("`{other}` is no email address, and invitations go only to those")).into());
+        let text = format!(
+            "`{other}` is no email address. Owners invite people by those, and only somebody who may change the team adds a User by name"
+        );
+        return Err(UsageError(text).into());
     }
 
     let items =
