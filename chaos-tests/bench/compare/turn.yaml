@@ -12,12 +12,13 @@ spec:
     inlinePolicies:
     - spec:
         rules:
-        - {name: small-ones, effect: ALLOW, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.llm.model in ["fast", "translated"]'}}
+        - {name: small-ones, effect: ALLOW, condition: {match: '"dev" in ctx.user.spec.groups && ctx.request.llm.model in ["fast", "translated", "messages"]'}}
   config:
     llm:
       models:
       - {name: fast, targets: [{config: provider, model: small, baseModel: gpt-5-mini, price: {input: "1", output: "2"}}]}
       - {name: translated, targets: [{config: anthropic, model: small, baseModel: claude-sonnet-5, price: {input: "1", output: "2"}}]}
+      - {name: messages, targets: [{config: anthropic, model: small, baseModel: claude-sonnet-5, price: {input: "1", output: "2"}}]}
       plugins:
       - name: no-secrets
         condition: {match: 'ctx.request.llm.model == "translated"'}

@@ -108,6 +108,14 @@ impl Connection {
         Ok(Response { status, head: String::from_utf8_lossy(&self.received[..end]).into_owned(), body })
     }
 
+    /// Fails unless the head of the last response has this line.
+    pub fn expect_header(&self, line: &str) -> Result<()> {
+        let lines = self.received.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
+        let is_there = lines.take_while(|one| !one.is_empty()).any(|one| one.eq_ignore_ascii_case(line.as_bytes()));
+        ensure!(is_there, "a response lacks `{line}`: {:.2000}", String::from_utf8_lossy(&self.received));
+        Ok(())
+    }
+
     /// Sends bytes over an upgraded connection, and expects them back.
     pub async fn echo(&mut self, bytes: &[u8]) -> Result<()> {
         self.write(bytes).await?;

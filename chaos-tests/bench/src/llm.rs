@@ -1,9 +1,10 @@
-//! The AI gateway's table of `docs/src/performance.md`: mode LLM beside nginx, a plain HTTP Service, TensorZero and LiteLLM.
+//! The AI gateway's table of `docs/src/performance.md`: mode LLM beside nginx, a plain HTTP Service, SMG, TensorZero and LiteLLM.
 
 mod batch;
 pub mod chat;
 pub mod contender;
 mod forwarding;
+mod overhead;
 pub mod provider;
 mod streams;
 mod transport;
@@ -47,6 +48,12 @@ pub enum Part {
     Paced,
     /// CPU time for a small chat and memory for a stream, with and without TLS, beside nginx
     Forwarding,
+    /// CPU time and p99 for a small chat on 16 connections, with and without TLS, beside nginx, SMG, LiteLLM in Rust and the floor
+    Chats,
+    /// CPU time for an event of 50 and of 500 streams with events 20 ms apart, beside the same
+    Events,
+    /// The most such streams that one core carries with a p99 delay of 5 ms, beside the same
+    Capacity,
     /// CPU time for a coding agent's turn, also translated and guarded, beside the plain Service and both peers
     Turn,
     /// CPU time and memory, beside the plain Service and both peers
@@ -82,6 +89,9 @@ pub async fn run(parts: &[Part], options: &Options) -> Result<()> {
         let result = match part {
             Part::Paced => Box::pin(run.paced()).await,
             Part::Forwarding => Box::pin(run.forwarding()).await,
+            Part::Chats => Box::pin(run.chats()).await,
+            Part::Events => Box::pin(run.events()).await,
+            Part::Capacity => Box::pin(run.capacity()).await,
             Part::Turn => Box::pin(run.turn()).await,
             Part::Cpu => Box::pin(run.cpu()).await,
             Part::Translation => Box::pin(run.translation()).await,
@@ -256,12 +266,22 @@ impl Run<'_> {
         all: &[Contender],
         measure: impl AsyncFn(&Contender, Duration) -> Result<f64>,
     ) -> Result<Vec<Vec<f64>>> {
+        self.so_many_rounds(self.options.rounds, all, &measure).await
+    }
+
+    /// The context of an error is the [`Program`] that has failed.
+    async fn so_many_rounds<T: Clone>(
+        &self,
+        rounds: usize,
+        all: &[Contender],
+        measure: &impl AsyncFn(&Contender, Duration) -> Result<T>,
+    ) -> Result<Vec<Vec<T>>> {
         let (window, mut figures) = (Duration::from_millis(self.options.window_ms), vec![Vec::new(); all.len()]);
         // Round 0 fills pools and caches, and doesn't count.
-        for round in 0..=self.options.rounds {
+        for round in 0..=rounds {
             for turn in 0..all.len() {
                 let index = if round % 2 == 0 { turn } else { all.len() - 1 - turn };
-                let figure = measure(&all[index], window).await.context(all[index].program.name())?;
+                let figure = measure(&all[index], window).await.context(all[index].program)?;
                 figures[index].extend((round > 0).then_some(figure));
             }
         }
@@ -277,29 +297,35 @@ impl Run<'_> {
         .await
     }
 
-    /// Adds a row for each contender but the first: the ratio, or the difference from what is next to nothing.
+    /// Adds a row for each contender but the first.
     fn compare(&mut self, title: &str, unit: &str, all: &[Contender], figures: &[Vec<f64>]) -> Result<()> {
-        let ours = &figures[0];
+        let mut others = all.iter().zip(figures).skip(1);
+        others.try_for_each(|(other, theirs)| self.compare_with(title, unit, other.program, &figures[0], theirs))
+    }
+
+    /// Adds a row with the ratio, or the difference from what is next to nothing.
+    fn compare_with(&mut self, title: &str, unit: &str, other: Program, ours: &[f64], theirs: &[f64]) -> Result<()> {
         let summary = |values: &[f64], decimals: usize| match values {
             [only] => format!("{only:.decimals$}"),
             all => spread(all, decimals),
         };
-        for (other, theirs) in all.iter().zip(figures).skip(1) {
-            let result = if median(theirs) < median(ours) / 20.0 {
-                let added: Vec<_> = ours.iter().zip(theirs).map(|(ours, theirs)| ours - theirs).collect();
-                format!("{} {unit} more", summary(&added, 1))
-            } else {
-                summary(
-                    &ratios(ours, theirs),
-                    if matches!(other.program, Program::Plain | Program::Nginx) { 2 } else { 4 },
-                )
-            };
-            let (name, ours, theirs) = (other.program.name(), median(ours), median(theirs));
-            let row = format!("| {title} | {ours:.1} {unit} | {name}: {theirs:.1} {unit} | {result} |");
-            eprintln!("{:4} s  {row}", self.start.elapsed().as_secs());
-            writeln!(self.table, "{row}")?;
-        }
-        Ok(())
+        let result = if median(theirs) < median(ours) / 20.0 {
+            let added: Vec<_> = ours.iter().zip(theirs).map(|(ours, theirs)| ours - theirs).collect();
+            format!("{} {unit} more", summary(&added, 1))
+        } else {
+            let needs_decimals = matches!(other, Program::TensorZero | Program::LiteLlm | Program::Baseline);
+            summary(&ratios(ours, theirs), if needs_decimals { 4 } else { 2 })
+        };
+        self.add(&format!(
+            "| {title} | {:.1} {unit} | {other}: {:.1} {unit} | {result} |",
+            median(ours),
+            median(theirs)
+        ))
+    }
+
+    fn add(&mut self, row: &str) -> Result<()> {
+        eprintln!("{:4} s  {row}", self.start.elapsed().as_secs());
+        Ok(writeln!(self.table, "{row}")?)
     }
 }
 

@@ -51,7 +51,9 @@ pub enum Expected {
     BytesMin(usize),
     /// The whole chat of the mock provider.
     Chat,
-    /// The same, but its latency ends at the first token.
+    /// The whole chat, with this line in its head.
+    ChatWith(&'static str),
+    /// The whole chat, but its latency ends at the first token.
     FirstToken,
     /// A body that has this text.
     Text(&'static str),
@@ -169,6 +171,9 @@ async fn send(shared: Arc<Shared>, index: usize, mut due: Receiver<Instant>) -> 
             };
             let (status, body) = connection.stream(request, watch).await?;
             chat::check(status, body)?;
+            if let Expected::ChatWith(header) = expected {
+                connection.expect_header(header)?;
+            }
         }
         shared.latencies.lock().push(first_token.unwrap_or_else(|| start.elapsed()));
         if *pattern == Pattern::Reconnect {

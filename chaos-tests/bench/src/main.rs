@@ -65,7 +65,7 @@ struct Options {
     /// Instead of the table: an upstream through `octelium connect`, beside a direct one and `ssh -R`
     #[arg(long, group = "mode")]
     tunnel: bool,
-    /// Instead of the table: mode LLM beside nginx, a plain Service, TensorZero and LiteLLM [default: all parts]
+    /// Instead of the table: mode LLM beside nginx, a plain Service, SMG, TensorZero and LiteLLM [default: all parts]
     #[arg(long, group = "mode", value_name = "PARTS", num_args = 0.., value_delimiter = ',')]
     llm: Option<Vec<llm::Part>>,
     /// Instead of the table: mode MCP beside a plain Service and LiteLLM

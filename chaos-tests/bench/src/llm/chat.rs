@@ -1,6 +1,6 @@
 //! The requests of the benchmark, and what the provider's responses must still say after a gateway.
 
-use std::sync::LazyLock;
+use std::{sync::LazyLock, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 
@@ -8,6 +8,9 @@ use super::turn;
 
 pub const PATH: &str = "/v1/chat/completions";
 pub const RESPONSES_PATH: &str = "/v1/responses";
+pub const MESSAGES_PATH: &str = "/v1/messages";
+/// The time between two events of [`Pace::Steady`].
+pub const STEADY_GAP: Duration = Duration::from_millis(20);
 /// The text of a response, piece by piece.
 pub static PIECES: LazyLock<Vec<String>> = LazyLock::new(|| (0..20).map(|index| format!("piece{index:02} ")).collect());
 pub const END: &str = "data: [DONE]\n\n";
@@ -32,14 +35,16 @@ pub enum Pace {
     Turn,
     /// The same, 6 ms apart, as providers send them.
     PacedTurn,
+    /// The first piece, then an event every [`STEADY_GAP`] until it is told to finish.
+    Steady,
 }
 
 impl Pace {
-    pub const ALL: [Self; 7] =
-        [Self::Whole, Self::Streamed, Self::Pausing, Self::Slow, Self::Late, Self::Turn, Self::PacedTurn];
+    pub const ALL: [Self; 8] =
+        [Self::Whole, Self::Streamed, Self::Pausing, Self::Slow, Self::Late, Self::Turn, Self::PacedTurn, Self::Steady];
 
     pub fn word(self) -> &'static str {
-        ["Whole.", "Streamed.", "Pausing.", "Slow.", "Late.", "Turn.", "Paced."][self as usize]
+        ["Whole.", "Streamed.", "Pausing.", "Slow.", "Late.", "Turn.", "Paced.", "Steady."][self as usize]
     }
 }
 
@@ -52,11 +57,13 @@ pub struct Chat {
     pub is_translated: bool,
     /// Whether it is a stream of Responses, whose IDs a node seals.
     pub is_responses: bool,
+    /// Whether the caller speaks Messages.
+    pub is_messages: bool,
 }
 
 impl Chat {
     pub fn small(pace: Pace) -> Self {
-        Self { bytes: 1024, pace, is_translated: false, is_responses: false }
+        Self { bytes: 1024, pace, is_translated: false, is_responses: false, is_messages: false }
     }
 
     pub fn turn() -> Self {
@@ -69,8 +76,11 @@ impl Chat {
         }
         let (word, stream) = (self.pace.word(), if self.pace == Pace::Whole { "" } else { r#","stream":true"# });
         let (list, max) = if self.is_responses { ("input", "max_output_tokens") } else { ("messages", "max_tokens") };
-        let start =
-            format!(r#"{{"{list}":[{{"role":"system","content":"{word} Be brief."}},{{"role":"user","content":""#);
+        let start = if self.is_messages {
+            format!(r#"{{"system":"{word} Be brief.","messages":[{{"role":"user","content":""#)
+        } else {
+            format!(r#"{{"{list}":[{{"role":"system","content":"{word} Be brief."}},{{"role":"user","content":""#)
+        };
         let end = format!(r#""}}],"model":"{model}","{max}":256{stream}}}"#);
         let room = self.bytes - start.len() - end.len();
         [start, SENTENCE.repeat(room / SENTENCE.len()), ".".repeat(room % SENTENCE.len()), end].concat()
@@ -91,6 +101,14 @@ pub fn check(status: u16, body: &[u8]) -> Result<()> {
     }
     let has_end = if text.starts_with('{') { text.contains("\"total_tokens\"") } else { text.ends_with(END) };
     let has_reason = ["\"stop\"", ":\"tool_calls\""].into_iter().any(|reason| text.contains(reason));
-    ensure!(has_end && has_reason || rest.contains("response.completed"), "a response ends with {rest:.800}");
+    let is_complete = has_end && has_reason || rest.contains("response.completed") || is_whole_message(text);
+    ensure!(is_complete, "a response ends with {rest:.800}");
     Ok(())
+}
+
+/// Whether this is a response of Messages with its proper end.
+fn is_whole_message(text: &str) -> bool {
+    let end = if text.starts_with('{') { "}" } else { "data: {\"type\":\"message_stop\"}\n\n" };
+    text.ends_with(end)
+        && [r#""type":"message""#, "\"end_turn\"", "\"output_tokens\""].iter().all(|part| text.contains(part))
 }

@@ -85,7 +85,7 @@ impl Run<'_> {
 async fn start(transport: &Transport, programs: &[Program]) -> Result<Vec<Contender>> {
     let mut all = Vec::new();
     for program in programs {
-        all.push(Contender::start_over(*program, transport).await.context(program.name())?);
+        all.push(Contender::start_over(*program, transport, &[]).await.context(program.name())?);
     }
     Ok(all)
 }

@@ -12,11 +12,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::{interval, sleep},
+    time::{interval, interval_at, sleep},
 };
 
 use super::{
-    chat::{END, PATH, PIECES, Pace, RESPONSES_PATH},
+    chat::{END, MESSAGES_PATH, PATH, PIECES, Pace, RESPONSES_PATH, STEADY_GAP},
     turn,
 };
 use crate::{client::content_length, upstream};
@@ -25,18 +25,20 @@ use crate::{client::content_length, upstream};
 pub const KEY: &str = "key-of-the-provider";
 pub const INPUT_TOKENS: u64 = 250;
 pub const OUTPUT_TOKENS: u64 = 20;
-/// In a slow stream, this precedes the microseconds from [`EPOCH`] to the event.
+/// In a slow or steady stream, this precedes the microseconds from [`EPOCH`] to the event.
 pub const STAMP: char = '@';
 
 pub static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 static IS_HOLDING: AtomicBool = AtomicBool::new(false);
 /// How many requests it has accepted.
 pub static ACCEPTED: AtomicU64 = AtomicU64::new(0);
+/// How many events with a [`STAMP`] it has sent.
+pub static STAMPED: AtomicU64 = AtomicU64::new(0);
 
 const COMMON: &str = r#""id":"chatcmpl-0123456789abcdefghijklmnopqrs","created":1767225600,"model":"small","system_fingerprint":"fp_0123456789""#;
 const STREAM_HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n";
 
-/// While it lives, slow and late streams stay open.
+/// While it lives, slow, steady and late streams stay open.
 pub struct Holding(());
 
 impl Holding {
@@ -88,14 +90,12 @@ static MESSAGES: LazyLock<Responses> = LazyLock::new(|| {
     let head =
         format!(r#""id":"msg_0123456789abcdefghijklmn","type":"message","role":"assistant","model":"small",{usage}"#);
     let stop = r#""stop_reason":"end_turn","stop_sequence":null"#;
-    let piece =
-        |text| event("content_block_delta", &format!(r#","index":0,"delta":{{"type":"text_delta","text":"{text}"}}"#));
     Responses {
         whole: whole(&format!(r#"{{{head},"content":[{{"type":"text","text":"{}"}}],{stop}}}"#, PIECES.concat())),
         opening: STREAM_HEAD.to_owned()
             + &event("message_start", &format!(r#","message":{{{head},"content":[],"stop_reason":null}}"#))
             + &event("content_block_start", r#","index":0,"content_block":{"type":"text","text":""}"#),
-        pieces: PIECES.iter().map(piece).collect(),
+        pieces: PIECES.iter().map(|piece| text_delta(piece)).collect(),
         stop: event("content_block_stop", r#","index":0"#),
         usage: event("message_delta", &format!(r#","delta":{{{stop}}},{usage}"#)),
         end: event("message_stop", "") + &chunk(""),
@@ -190,6 +190,11 @@ fn content(text: &str) -> String {
     delta(&format!(r#""content":"{text}""#), "null")
 }
 
+/// The same in Messages.
+fn text_delta(text: &str) -> String {
+    typed_event("content_block_delta", &format!(r#","index":0,"delta":{{"type":"text_delta","text":"{text}"}}"#))
+}
+
 /// Starts on a free port.
 pub fn start() -> Result<SocketAddr> {
     upstream::listen(0, serve)
@@ -199,6 +204,13 @@ pub fn start() -> Result<SocketAddr> {
 pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()> {
     let (mut received, authorization) = (Vec::with_capacity(2048), format!("Bearer {KEY}"));
     while stream.read_buf(&mut received).await? > 0 {
+        // SMG routes only to models that the provider lists.
+        if received.starts_with(b"GET /v1/models ") && received.ends_with(b"\r\n\r\n") {
+            stream.write_all(whole(r#"{"object":"list","data":[{"id":"fast","object":"model"}]}"#).as_bytes()).await?;
+            stream.flush().await?;
+            received.clear();
+            continue;
+        }
         let Some((body, is_messages)) = body(&received, &authorization)? else { continue };
         // A translation may put the system prompt last.
         let start = body.get(..200).filter(|_| !is_messages).unwrap_or(body);
@@ -215,7 +227,9 @@ pub async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<()
         if pace == Pace::Whole {
             stream.write_all(responses.whole.as_bytes()).await?;
         } else {
-            send_events(&mut stream, responses, pace, is_messages || body.contains("\"include_usage\"")).await?;
+            let has_usage = is_messages || body.contains("\"include_usage\"");
+            let piece = if is_messages { text_delta } else { content };
+            send_events(&mut stream, responses, piece, pace, has_usage).await?;
         }
         stream.flush().await?;
         received.clear();
@@ -228,7 +242,7 @@ fn body<'a>(received: &'a [u8], authorization: &str) -> Result<Option<(&'a str, 
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);
     let httparse::Status::Complete(head) = request.parse(received)? else { return Ok(None) };
-    let is_messages = request.path == Some("/v1/messages");
+    let is_messages = request.path == Some(MESSAGES_PATH);
     let key = if is_messages { KEY } else { authorization };
     let has_key = request.headers.iter().any(|header| header.value == key.as_bytes());
     ensure!(has_key && (is_messages || matches!(request.path, Some(PATH | RESPONSES_PATH))), "a wrong key or path");
@@ -236,10 +250,20 @@ fn body<'a>(received: &'a [u8], authorization: &str) -> Result<Option<(&'a str, 
     Ok(received.get(head..head + length).map(str::from_utf8).transpose()?.map(|body| (body, is_messages)))
 }
 
+/// Streams take the milliseconds of a gap in turn. Otherwise a gateway that opens them in bursts would get their events in
+/// bursts too, which are cheaper.
+fn first_steady_event() -> Instant {
+    static STREAMS: AtomicU64 = AtomicU64::new(0);
+    let gap_ms = STEADY_GAP.as_millis() as u64;
+    let next_gap_ms = (EPOCH.elapsed().as_millis() as u64 / gap_ms + 1) * gap_ms;
+    *EPOCH + Duration::from_millis(next_gap_ms + STREAMS.fetch_add(1, Relaxed) % gap_ms)
+}
+
 /// Each event is a write of its own.
 async fn send_events(
     stream: &mut (impl AsyncWrite + Unpin),
     responses: &Responses,
+    piece: fn(&str) -> String,
     pace: Pace,
     has_usage: bool,
 ) -> Result<()> {
@@ -251,12 +275,16 @@ async fn send_events(
     stream.write_all(pieces[0].as_bytes()).await?;
     if pace == Pace::Pausing {
         sleep(Duration::from_millis(2)).await;
-    } else if pace == Pace::Slow {
-        let mut seconds = interval(Duration::from_secs(1));
-        seconds.tick().await;
+    } else if matches!(pace, Pace::Slow | Pace::Steady) {
+        let second = Duration::from_secs(1);
+        let mut ticks = match pace {
+            Pace::Slow => interval_at((Instant::now() + second).into(), second),
+            _ => interval_at(first_steady_event().into(), STEADY_GAP),
+        };
         while IS_HOLDING.load(Relaxed) {
-            seconds.tick().await;
-            stream.write_all(content(&format!("{STAMP}{} ", EPOCH.elapsed().as_micros())).as_bytes()).await?;
+            ticks.tick().await;
+            STAMPED.fetch_add(1, Relaxed);
+            stream.write_all(piece(&format!("{STAMP}{} ", EPOCH.elapsed().as_micros())).as_bytes()).await?;
         }
     }
     let mut gaps = (pace == Pace::PacedTurn).then(|| interval(Duration::from_millis(6)));

@@ -18,9 +18,10 @@ use tokio::{
 };
 
 use super::{
+    AFTERMATH,
     chat::{self, Chat, Pace},
     contender::Contender,
-    provider::{self, ACCEPTED, EPOCH, STAMP},
+    provider::{self, ACCEPTED, EPOCH, STAMP, STAMPED},
 };
 use crate::client::{PATIENCE, Target};
 
@@ -31,6 +32,8 @@ const OPENING_MAX: u64 = 64;
 const STREAMS_PER_CONNECTION: usize = 100;
 /// Open files that a node keeps for other things than these streams.
 const SPARE_FILES: usize = 1700;
+/// The resolution of tokio's timers.
+const TICK: Duration = Duration::from_millis(1);
 
 /// What callers speak. The provider always speaks HTTP/1.1.
 #[derive(Clone, Copy, PartialEq)]
@@ -59,6 +62,10 @@ pub struct Held {
     pub peak_kib: f64,
     /// Of the events that were sent while all streams were open, in ascending order.
     pub delays: Vec<Duration>,
+    /// How long the callers' own thread kept a task waiting meanwhile, in ascending order. The delays include such waits.
+    pub own_lags: Vec<Duration>,
+    /// The gateway's CPU time for each event that arrived while all streams were open.
+    pub cpu_per_event: Duration,
 }
 
 /// When each event of a stream was sent and received.
@@ -86,6 +93,7 @@ pub async fn hold(one: &Contender, chat: Chat, protocol: Protocol, count: usize,
     let (request, body): (Arc<str>, _) = (one.request(chat).into(), Bytes::from(chat.body(&one.program.model(chat))));
     let (mut streams, mut connections, mut sender) = (JoinSet::new(), JoinSet::new(), None);
     let (start, before) = (Instant::now(), ACCEPTED.load(Relaxed));
+    let stamped_before = STAMPED.load(Relaxed);
     one.process.reset_peak_memory()?;
     let holding = provider::Holding::start();
     for index in 0..count {
@@ -100,7 +108,7 @@ pub async fn hold(one: &Contender, chat: Chat, protocol: Protocol, count: usize,
             sender = Some(new);
         }
         match &sender {
-            None => streams.spawn(over_http1(one.target.clone(), request.clone())),
+            None => streams.spawn(over_http1(one.target.clone(), request.clone(), one.program.proof())),
             Some(sender) => {
                 let head =
                     Request::post(format!("http://{}{}", one.host, chat::PATH)).header("content-length", body.len());
@@ -112,23 +120,49 @@ pub async fn hold(one: &Contender, chat: Chat, protocol: Protocol, count: usize,
         };
     }
     until_accepted(before + count as u64, &mut streams).await?;
+    sleep(AFTERMATH).await;
+
+    // Reading the CPU time blocks the callers, so it is done outside the span whose delays count.
+    let cpu_before = one.process.cpu()?;
     let span = Instant::now()..Instant::now() + length;
+    let own_lags = tokio::spawn(own_lags(span.end)).await?;
     // The last events that count arrive before the streams' ends compete with them.
-    sleep(length + Duration::from_millis(500)).await;
+    sleep(Duration::from_millis(500)).await;
+    let cpu = one.process.cpu()? - cpu_before;
+    let cpu_span = span.start..Instant::now();
     let peak_kib = one.process.memory_kib("VmHWM")?;
     drop(holding);
-    let mut delays = Vec::new();
+
+    let mut times = Vec::new();
     while let Some(events) = timeout(PATIENCE, streams.join_next()).await.context("a stream didn't end")? {
-        let counted = events??.times.into_iter().filter(|(sent, _)| span.contains(sent));
-        delays.extend(counted.map(|(sent, received)| received - sent));
+        times.extend(events??.times);
     }
     // A node that is stopped would wait for them.
     connections.shutdown().await;
+    let stamped = STAMPED.load(Relaxed) - stamped_before;
+    ensure!(times.len() as u64 == stamped, "{} events came, but the provider sent {stamped}", times.len());
+
+    let arrived = times.iter().filter(|(_, received)| cpu_span.contains(received)).count();
+    let counted = times.into_iter().filter(|(sent, _)| span.contains(sent));
+    let mut delays: Vec<_> = counted.map(|(sent, received)| received - sent).collect();
     let due = count * (length.as_secs() as usize).max(1);
     ensure!(chat.pace != Pace::Slow || delays.len() * 10 >= due * 9, "only {} of {due} events came", delays.len());
     one.count(count as u64);
     delays.sort_unstable();
-    Ok(Held { peak_kib, delays })
+    Ok(Held { peak_kib, delays, own_lags, cpu_per_event: cpu / arrived.max(1) as u32 })
+}
+
+/// As a task, it waits in the same queue as the callers.
+async fn own_lags(end: Instant) -> Vec<Duration> {
+    let mut lags = Vec::new();
+    let mut due = Instant::now();
+    while due < end {
+        due += 2 * TICK;
+        sleep_until(due.into()).await;
+        lags.push(due.elapsed().saturating_sub(TICK));
+    }
+    lags.sort_unstable();
+    lags
 }
 
 async fn until_accepted(requests: u64, streams: &mut JoinSet<Result<Events>>) -> Result<()> {
@@ -144,10 +178,12 @@ async fn until_accepted(requests: u64, streams: &mut JoinSet<Result<Events>>) ->
     Ok(())
 }
 
-async fn over_http1(target: Target, request: Arc<str>) -> Result<Events> {
+async fn over_http1(target: Target, request: Arc<str>, proof: Option<&str>) -> Result<Events> {
     let (mut connection, mut events) = (target.connect().await?, Events::default());
     let (status, body) = connection.stream(&request, |body| events.note(body)).await?;
-    chat::check(status, body).map(|()| events)
+    chat::check(status, body)?;
+    proof.map_or(Ok(()), |header| connection.expect_header(header))?;
+    Ok(events)
 }
 
 async fn over_http2(mut sender: SendRequest<Bytes>, head: Request<()>, request: Bytes) -> Result<Events> {
