@@ -110,9 +110,11 @@ impl Connection {
 
     /// Fails unless the head of the last response has this line.
     pub fn expect_header(&self, line: &str) -> Result<()> {
+        let name = line.split(':').next().unwrap_or(line);
         let lines = self.received.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
-        let is_there = lines.take_while(|one| !one.is_empty()).any(|one| one.eq_ignore_ascii_case(line.as_bytes()));
-        ensure!(is_there, "a response lacks `{line}`: {:.2000}", String::from_utf8_lossy(&self.received));
+        let found = lines.take_while(|one| !one.is_empty()).find(|one| one.starts_with(name.as_bytes()));
+        let found = found.unwrap_or_default();
+        ensure!(found == line.as_bytes(), "a response has `{}` instead of `{line}`", found.escape_ascii());
         Ok(())
     }
 
