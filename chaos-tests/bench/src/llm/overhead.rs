@@ -215,6 +215,7 @@ async fn chats(one: &Contender, window: Duration) -> Result<Sample> {
     let expected = one.program.proof().map_or(Expected::Chat, Expected::ChatWith);
     let before = one.process.cpu()?;
     let (latencies, responses) = one.run(chat, CONNECTIONS, Pattern::KeepAlive, expected, window * WINDOWS).await?;
+    // Logs and records are written after the responses, and count too.
     sleep(AFTERMATH).await;
     Ok(Sample { cpu: (one.process.cpu()? - before) / responses as u32, p99: p99(&latencies) })
 }

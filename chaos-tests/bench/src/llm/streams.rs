@@ -120,6 +120,7 @@ pub async fn hold(one: &Contender, chat: Chat, protocol: Protocol, count: usize,
         };
     }
     until_accepted(before + count as u64, &mut streams).await?;
+    // The work of opening the streams must not count for their events.
     sleep(AFTERMATH).await;
 
     // Reading the CPU time blocks the callers, so it is done outside the span whose delays count.
