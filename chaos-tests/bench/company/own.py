@@ -27,7 +27,6 @@ DAY_SECONDS = 86_400
 LATER_DAYS = 2
 # Each report closes one block of each table.
 ROWS_PER_BLOCK = 1024
-# Keeps the askers together below the rate at which a node flushes for own views.
 PAUSE_SECONDS = 0.1
 
 
@@ -68,6 +67,7 @@ async def first_day(site: Site, person: int) -> None:
 
 async def later_day(site: Site, day: int) -> None:
     site.cluster.clock.set(site.cluster.clock.now() + DAY_SECONDS)
+    # The node reads its faked clock again only after a while.
     await asyncio.sleep(months.CLOCK_SECONDS)
     await site.cluster.log_in()
     await askers_call(site)
@@ -141,6 +141,7 @@ VIEWS: dict[str, tuple[View, str]] = {
 
 async def measure(view: View, text: str, people: dict[int, list[Asker]], site: Site, samples: speed.Samples) -> None:
     for asker in people[site.people]:
+        # Together, the askers must stay below the rate at which a node flushes for own views.
         await asyncio.sleep(PAUSE_SECONDS)
         with samples.timing():
             response = await view(site, asker)

@@ -432,6 +432,7 @@ pub async fn start_peer(
 pub async fn keep_waiting(process: &mut Process, deadline: Instant, directory: &Path) -> Result<()> {
     let log = directory.join("output.log");
     ensure!(process.is_running() && Instant::now() < deadline, "it didn't start: {}", fs::read_to_string(log)?);
+    // A peer gives no signal when it is ready, so the caller polls.
     sleep(Duration::from_millis(100)).await;
     Ok(())
 }

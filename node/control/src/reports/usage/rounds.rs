@@ -43,6 +43,7 @@ impl Rounds {
         let now = Instant::now();
         let whole_at = last.whole_at.unwrap_or(now).max(now) + ROUND_EVERY;
         if whole_at > now + ROUND_EVERY * BURST {
+            // The burst is spent. Those who arrive during this wait share the round.
             sleep_until(whole_at - ROUND_EVERY * BURST).await;
         }
         last.whole_at = Some(whole_at);
