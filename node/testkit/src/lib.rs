@@ -11,6 +11,7 @@ pub mod calendar;
 pub mod cgroup;
 pub mod cluster;
 pub mod collector;
+pub mod dice;
 pub mod disk;
 pub mod fixtures;
 pub mod http;

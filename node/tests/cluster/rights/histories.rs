@@ -14,7 +14,7 @@ mod tasks;
 use std::{collections::BTreeMap, env, ops::Range, thread};
 
 use self::{model::Model, properties::Expectations, site::Site, tasks::Task};
-use crate::support::{api::Api, calendar::wait_for_day};
+use crate::support::{api::Api, calendar::wait_for_day, dice::Dice};
 
 const DEFAULT_SEEDS: Range<usize> = 0..48;
 const STEPS: usize = 6;
@@ -46,22 +46,6 @@ enum Case {
 
 impl Case {
     const COUNT: usize = Self::ReviewSaysIf as usize + 1;
-}
-
-/// SplitMix64, whose neighbouring seeds give unrelated numbers.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed >> 33) as usize % end
-    }
-
-    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
-        all[self.below(all.len())]
-    }
 }
 
 struct History<'a> {
