@@ -10,7 +10,6 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
-        mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     },
     thread::JoinHandle,
     time::Duration,
@@ -24,6 +23,8 @@ use octelium_proxy::observe::{
 };
 use octelium_records::access::{Owner, Share, Store};
 use parking_lot::Mutex;
+// The standard channel wakes its receiver while it holds a lock. On a shared core, that costs two more switches for each buffer.
+use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
 
 pub use self::disk_reserve::DiskReserve;
 use crate::{config::Output, tasks::Monitor};
@@ -46,7 +47,7 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The writer thread. Dropped records are counted here.
 pub struct Writer {
     totals: Totals,
-    queue: SyncSender<Vec<u8>>,
+    queue: Sender<Vec<u8>>,
     memory: Buffers,
     dropped: Arc<AtomicU64>,
     reopening: Arc<AtomicBool>,
@@ -61,14 +62,14 @@ impl Writer {
     /// If the file can't be opened.
     pub fn start(output: &Output, reserve: DiskReserve, monitor: Monitor) -> io::Result<Self> {
         let sink = open(output, &reserve)?;
-        let (queue, buffers) = sync_channel(QUEUE_BUFFERS);
+        let (queue, buffers) = channel(QUEUE_BUFFERS);
         let memory = Buffers::default();
         let dropped = Arc::new(AtomicU64::new(0));
         let reopening = Arc::new(AtomicBool::new(false));
         let thread = std::thread::Builder::new().name("access-log".into()).spawn({
             let (memory, lost) = (memory.clone(), dropped.clone());
             let reopen = Reopen { output: output.clone(), reserve, is_due: reopening.clone() };
-            move || monitor.essential_thread(|| write_all(sink, &reopen, &buffers, &memory, &lost))
+            move || monitor.essential_thread(|| write_all(sink, &reopen, buffers, &memory, &lost))
         })?;
         let is_off = *output == Output::Off;
         Ok(Self { totals: Totals::default(), queue, memory, dropped, reopening, thread, is_off })
@@ -161,11 +162,11 @@ impl Reopen {
     }
 }
 
-fn write_all(mut sink: Sink, reopen: &Reopen, buffers: &Receiver<Vec<u8>>, memory: &Buffers, dropped: &AtomicU64) {
+fn write_all(mut sink: Sink, reopen: &Reopen, mut buffers: Receiver<Vec<u8>>, memory: &Buffers, dropped: &AtomicU64) {
     let mut told = 0;
     let mut told_at = None;
     let (mut failing, mut is_torn) = (false, false);
-    while let Ok(buffer) = buffers.recv() {
+    while let Some(buffer) = buffers.blocking_recv() {
         is_torn &= !reopen.reopen_if_due(&mut sink);
         if buffer.is_empty() {
             continue;
@@ -266,7 +267,7 @@ impl Buffers {
 #[derive(Clone)]
 pub struct LogQueue {
     totals: Totals,
-    queue: SyncSender<Vec<u8>>,
+    queue: Sender<Vec<u8>>,
     memory: Buffers,
     dropped: Arc<AtomicU64>,
     is_off: bool,
@@ -298,7 +299,7 @@ impl RecordSink for LogQueue {
         }
         let (buffer, fits) = self.memory.hold(buffer, if is_excess { EXCESS_BYTES_MAX } else { QUEUE_BYTES_MAX });
         let queued = if fits { self.queue.try_send(buffer) } else { Err(TrySendError::Full(buffer)) };
-        if let Err(TrySendError::Full(buffer) | TrySendError::Disconnected(buffer)) = queued {
+        if let Err(TrySendError::Full(buffer) | TrySendError::Closed(buffer)) = queued {
             self.dropped.fetch_add(records(&buffer), Ordering::Relaxed);
             self.memory.release(buffer);
         }
@@ -352,12 +353,13 @@ mod tests {
 
     #[test]
     fn excess_records_leave_room_for_the_others() {
-        let (queue, unread) = sync_channel(QUEUE_BUFFERS);
+        let (queue, mut unread) = channel(QUEUE_BUFFERS);
         let (totals, memory, dropped) = Default::default();
         let log = LogQueue { totals, queue, memory, dropped, is_off: false, ring: None, store: None };
         (0..100).for_each(|_| log.write(vec![b'\n'; BUFFER_BYTES], true, &[]));
         (0..1000).for_each(|_| log.write(b"{}\n".into(), false, &[]));
-        let (excess, others): (Vec<_>, Vec<_>) = unread.try_iter().partition(|buffer| buffer[0] == b'\n');
+        let (excess, others): (Vec<_>, Vec<_>) =
+            std::iter::from_fn(|| unread.try_recv().ok()).partition(|buffer| buffer[0] == b'\n');
         assert_eq!((excess.len(), others.len()), (64, 1000));
         assert_eq!(log.dropped.load(Ordering::Relaxed), 36 * BUFFER_BYTES as u64);
     }
@@ -367,9 +369,9 @@ mod tests {
         for (room, expected, lost) in
             [(6, "{1}\n{2\n{3}\n", 1), (4, "{1}\n{3}\n", 1), (0, "{3}\n", 2), (99, "{1}\n{2}\n{3}\n", 0)]
         {
-            let (buffers, queue) = sync_channel(2);
+            let (buffers, queue) = channel(2);
             for buffer in ["{1}\n{2}\n", "{3}\n"] {
-                buffers.send(buffer.as_bytes().to_vec()).expect("there is room");
+                buffers.try_send(buffer.as_bytes().to_vec()).expect("there is room");
             }
             drop(buffers);
             let (taken, dropped) = (Arc::default(), AtomicU64::new(0));
@@ -378,7 +380,7 @@ mod tests {
             write_all(
                 Box::new(Full { room, taken: Arc::clone(&taken) }),
                 &reopen,
-                &queue,
+                queue,
                 &Buffers::default(),
                 &dropped,
             );

@@ -85,7 +85,7 @@ pub fn index(mut data: &[u8]) -> Option<Builder> {
     let mut reader = Reader::default();
     let mut index = Builder::default();
     while let Some((frame, lines)) = reader.first_frame(data) {
-        index.add(frame, &Contents::read(lines, &|_| true));
+        index.add(frame, &Contents::read(lines, &|_| true, drop));
         data = &data[frame.len()..];
     }
     memchr::memmem::rfind(data, &MAGIC).is_none_or(|at| at == 0).then_some(index)
@@ -137,7 +137,7 @@ impl Rewritten {
     }
 
     pub fn add(&mut self, frame: &[u8], lines: &[u8]) {
-        self.index.add(frame, &Contents::read(lines, &|_| true));
+        self.index.add(frame, &Contents::read(lines, &|_| true, drop));
         self.data.extend_from_slice(frame);
     }
 }

@@ -78,8 +78,8 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Reads lines up to the first record whose time isn't taken.
-    pub fn read(lines: &[u8], takes: &dyn Fn(i64) -> bool) -> Self {
+    /// Reads lines up to the first record whose time isn't taken. `advance` is told the length of each.
+    pub fn read(lines: &[u8], takes: &dyn Fn(i64) -> bool, mut advance: impl FnMut(usize)) -> Self {
         let names_keys = terms::names_keys(lines);
         let mut all = Self { bytes: 0, records: 0, first: i64::MAX, last: 0, hashes: Vec::new(), names_keys };
         // Most terms repeat, and this is cheaper than sorting them out.
@@ -96,6 +96,7 @@ impl Contents {
                     .extend(hashes.iter().filter(|hash| recent[**hash as usize % 256].replace(**hash) != Some(**hash)));
             }
             all.bytes += line.len();
+            advance(line.len());
         }
         all
     }

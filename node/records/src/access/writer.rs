@@ -2,17 +2,18 @@
 
 use std::{
     collections::BTreeMap,
-    io,
+    io::{self, Write},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use zstd::bulk::Compressor;
+use zstd::{bulk::Compressor, stream::write::Encoder};
 
 use super::{
     Settings, Share, Store, frames,
     index::Contents,
     name::Name,
+    queue::QUEUE_BYTES_MAX,
     segment::{Segment, Stage},
     terms,
 };
@@ -29,6 +30,29 @@ const FILE_LINE_BYTES_MAX: usize = 256 << 20;
 /// These bound the indexes in memory, over all open files.
 const OPEN_POSTINGS_MAX: usize = 1 << 20;
 const OPEN_FRAMES_MAX: usize = 1 << 17;
+/// Indexing or compressing so much takes about a tenth of a millisecond.
+const STEP_BYTES: usize = 256 << 10;
+/// With more in the queue, the writer keeps its core. That is long before a record is lost.
+const BACKLOG_BYTES_MAX: usize = QUEUE_BYTES_MAX / 8;
+
+/// Gives the core back between the steps of a frame. A worker that shares it would otherwise hold up all its requests for a millisecond.
+struct Pace<'a> {
+    store: &'a Store,
+    /// Since the last step.
+    bytes: usize,
+}
+
+impl Pace<'_> {
+    fn advance(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.bytes >= STEP_BYTES {
+            self.bytes = 0;
+            if self.store.queue.bytes() < BACKLOG_BYTES_MAX && !self.store.stopped.is_set() {
+                std::thread::yield_now();
+            }
+        }
+    }
+}
 
 #[derive(Default)]
 pub struct Writer {
@@ -127,14 +151,15 @@ impl Writer {
 
     /// Writes a frame for each hour that the lines have, and leaves in `lines` what wasn't written.
     fn write(&mut self, store: &Store, share: Share, lines: &mut &[u8]) -> io::Result<()> {
+        let mut pace = Pace { store, bytes: 0 };
         while let Some(ended) = terms::lines(lines).find_map(|line| terms::read(line, &mut Vec::new())) {
             let open =
                 self.open.get(&share).filter(|open| open.name.takes(ended) && self.has_room(store, open)).cloned();
             let is_new = open.is_none();
             let segment = open.unwrap_or_else(|| self.begin(store, share, ended));
-            let contents = Contents::read(lines, &|ended| segment.name.takes(ended));
+            let contents = Contents::read(lines, &|ended| segment.name.takes(ended), |bytes| pace.advance(bytes));
             let (taken, rest) = lines.split_at(contents.bytes);
-            match segment.append(self.compress(taken)?, &contents) {
+            match segment.append(self.compress(taken, &mut pace)?, &contents) {
                 Ok(()) => {
                     store.counters.written.fetch_add(contents.records, Relaxed);
                     *lines = rest;
@@ -149,11 +174,20 @@ impl Writer {
         Ok(())
     }
 
-    fn compress(&mut self, lines: &[u8]) -> io::Result<&[u8]> {
-        let compressor = self.compressor.take().map_or_else(frames::compressor, Ok)?;
+    fn compress(&mut self, lines: &[u8], pace: &mut Pace<'_>) -> io::Result<&[u8]> {
+        let mut compressor = self.compressor.take().map_or_else(frames::compressor, Ok)?;
         self.frame.clear();
         self.frame.reserve(zstd::zstd_safe::compress_bound(lines.len()));
-        self.compressor.insert(compressor).compress_to_buffer(lines, &mut self.frame)?;
+
+        let mut encoder = Encoder::with_context(&mut self.frame, compressor.context_mut());
+        encoder.set_pledged_src_size(Some(lines.len() as u64))?;
+        for step in lines.chunks(STEP_BYTES) {
+            encoder.write_all(step)?;
+            pace.advance(step.len());
+        }
+        encoder.finish()?;
+
+        self.compressor = Some(compressor);
         Ok(&self.frame)
     }
 
