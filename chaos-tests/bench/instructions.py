@@ -5,6 +5,7 @@ Scenarios:
     h1 tls h2 h2up grpc token short hosts llm     the default; as in compare/start.py, but HTTP/2 without TLS
     defaults metered big rldeny luahdr            as the rows of the benchmark's table
     key imported dialect      llm with an API key of ours, with an imported one, and with ours and LiteLLM's dialect
+    budget                    llm with a personal Budget and a guard for another model, as in the benchmark's `chats`
     short page                `upstream` and `allow` in edition 2, with a token; the same with `Origin` and `Referer` to translate
     tool toolplain            a tool call of 1 KiB through mode MCP, and through a plain Service
     paced pacedplain          a stream of 24 events that arrive one by one, through mode LLM with a Budget, and through a plain Service
@@ -87,6 +88,7 @@ SCENARIOS = {
     **{name: Scenario(name) for name in ("h1", "tls", "short", "defaults", "metered", "luahdr")},
     **{name: Scenario(name, headers=(), is_http2=True) for name in ("h2", "h2up")},
     **{name: chat(name) for name in ("llm", "key", "imported", "dialect")},
+    "budget": chat("turn"),
     "grpc": Scenario("grpc", path="/bench.Echo/Call", headers=("content-type: application/grpc", "te: trailers"), body=MESSAGE,
                      is_http2=True),
     "token": Scenario("token", path="/api/b/1024"),

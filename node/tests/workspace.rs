@@ -344,7 +344,7 @@ fn the_layers_of_control_import_only_lower_ones() {
 
 /// The modules of `node/proxy/src`, lowest first. Those on one line may import each other.
 const PROXY_LAYERS: [&str; 6] = [
-    "hex random route_context share tap",
+    "hex memo random route_context share tap",
     "inbound identity decision upstream observe plugins guard grpc metering \
      budgets built_in entrance exchange protocol respond response_guard shutdown",
     "a2a",

@@ -24,7 +24,7 @@ mod unknowns;
 
 use std::{
     borrow::Cow,
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -101,7 +101,7 @@ pub struct Models {
     /// Whether there are no `models`.
     pub has_own_upstream: bool,
     /// The places in `routes`, by name.
-    exact: HashMap<Arc<str>, usize>,
+    exact: hashbrown::HashMap<Arc<str>, usize>,
     /// Those of the names with a `*`, the longest first.
     wildcards: Box<[usize]>,
     /// The [`identity::key`] of each one's first target.

@@ -18,6 +18,7 @@ pub mod identity;
 pub mod inbound;
 pub mod llm;
 pub mod mcp;
+mod memo;
 mod metering;
 pub mod observe;
 mod pipeline;

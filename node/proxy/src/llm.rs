@@ -4,6 +4,7 @@
 //! [`admit`] recognizes the route and reads the body, and [`view`] shows it to rules. Every prompt passes the [`stages`], among
 //! them [`guards`] and [`amend`]. Then [`plan`] orders the targets, and [`cache`] may answer. [`attempts`] tries one target after
 //! the other: [`budgets`] reserves, [`outgoing`] makes the request, [`queue`] waits for a slot, and [`meter`] settles.
+//! [`prepared`] keeps what a caller's calls have in common.
 //! [`stored`] binds what providers store to its User and account, and [`conversations`] stores for translated models.
 //! [`files`] serves files and batches, and [`background`] starts responses that are charged like batches. [`content`] records prompts and
 //! answers.
@@ -40,6 +41,7 @@ mod outgoing;
 mod own_account;
 pub(crate) mod passed;
 mod plan;
+pub mod prepared;
 mod queue;
 pub(crate) mod record;
 pub(crate) mod refusal;
@@ -140,6 +142,8 @@ pub struct Call {
     own_account: OnceCell<Rc<own_account::OwnAccount>>,
     /// Set for the handshake of a voice conversation.
     voice: RefCell<Option<Box<voice::admit::State>>>,
+    /// That of its first plan.
+    pub(crate) prepared: OnceCell<Rc<prepared::Prepared>>,
     pub(crate) started: Instant,
     pub(crate) meter: MeterCell,
     pub(crate) report: RefCell<Report>,
@@ -172,6 +176,7 @@ impl Call {
             place: OnceCell::new(),
             own_account: OnceCell::new(),
             voice: RefCell::default(),
+            prepared: OnceCell::new(),
             started: Instant::now(),
             meter: MeterCell::default(),
             report: RefCell::default(),

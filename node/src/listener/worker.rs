@@ -323,6 +323,7 @@ async fn flush_and_sweep(server: Rc<Server>, index: usize) {
             sweep_due = now + SWEEP_EVERY;
             forwarder.pool.sweep();
             forwarder.http2.sweep();
+            octelium_proxy::llm::prepared::sweep(server.parts.views.clock.unix_nanos(Now::read().unix_nanos));
             server.warnings.flush();
         }
         // The renewal of a cached response is in flight without a connection.

@@ -25,6 +25,7 @@ mod guards;
 mod owned;
 mod passed;
 mod passing;
+mod prepared;
 mod prompt_caching;
 mod prompts;
 mod providers;

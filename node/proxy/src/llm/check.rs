@@ -206,6 +206,7 @@ impl Checker<'_> {
             adds_cache_marks: false,
             cache: None,
             accounts: None,
+            prepared: None,
         };
         let attempts = Attempts::new(self.cx, call.clone(), &exchange, plan, body, target.config.reads());
         let response = match Box::pin(attempts.run(limit.deadline, None)).await {

@@ -1,5 +1,7 @@
 //! Makes the request for one target out of the caller's: with a few members changed, or translated.
 
+pub(super) mod edit;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use octelium_llm::{
 use octelium_plugins::{RequestEdits, buffer};
 use octelium_translate::{self as translate, Back, Fitted, Refused, Unsupported, caching::router_switch};
 
+use self::edit::{Edit, Edited, placeholder_in};
 use super::{
     admit, amend,
     ollama::upstream,
@@ -38,8 +41,6 @@ const REQUIRED_OUTPUT_MAX: u64 = 32_000;
 
 /// Shorter messages are copied back into their request, so that it is sent in one piece.
 const UNCOPIED_BYTES_MIN: usize = 16 << 10;
-/// Stands for the messages while the rest is edited. UTF-8 doesn't have this byte.
-const PLACEHOLDER: u8 = 0xff;
 
 /// The caller's request, as plugins and guards have left it.
 pub(super) struct Incoming {
@@ -103,16 +104,6 @@ pub(super) fn is_fitted(plan: &Plan, candidate: &Candidate) -> bool {
     }
 }
 
-/// SDKs and agents add hints such as `store` unasked, so a request that isn't fitted loses those that its provider refuses, too.
-fn without_refused_hints(endpoint: Endpoint, body: &[u8], plan: &Plan, candidate: &Candidate) -> Option<Fitted> {
-    let dialect = &candidate.provider.known?.dialect;
-    let loses_them = !dialect.refuses_hints.is_empty()
-        && endpoint == Endpoint::ChatCompletions
-        && plan.unsupported != llm::Unsupported::Refuse
-        && !candidate.target.config.is_from_caller;
-    loses_them.then(|| translate::without_refused_hints(body, dialect))?
-}
-
 /// An operator's default for `cache_control` would be a fifth mark, and a caller's own account gets what the caller has sent.
 fn adds_cache_marks(plan: &Plan, Candidate { target, .. }: &Candidate) -> bool {
     plan.adds_cache_marks && !target.config.is_from_caller && !target.overrides.names("cache_control")
@@ -160,10 +151,6 @@ fn lower_maximum(request: &exchange::Request, candidate: &Candidate) -> Option<u
     let raises_it =
         |betas: &[u8]| betas.split(|byte| *byte == b',').any(|beta| beta.trim_ascii().starts_with(b"output-"));
     most.filter(|most| candidate.output_max > Some(*most) && !request.headers.get_all("anthropic-beta").any(raises_it))
-}
-
-fn placeholder_in(body: &[u8]) -> usize {
-    memchr::memchr(PLACEHOLDER, body).expect("no edit removes the messages")
 }
 
 /// An [`Outgoing`] body with its messages.
@@ -289,40 +276,30 @@ impl Incoming {
             keeps_caller: candidate.target.config.is_from_caller
                 || request.protocol.llm().is_some_and(|call| call.keeps_user(plan, candidate, &sent)),
         };
-        let overrides = &candidate.target.overrides;
         let stays = sent.as_ptr() == self.body.as_ptr() && cleaned.is_none();
         let messages =
             messages.filter(|at| !at.is_empty() && stays && keeps_messages(&candidate.target, recognized.endpoint));
         let mut uncopied =
             messages.clone().filter(|at| at.len() >= UNCOPIED_BYTES_MIN && takes_parts(candidate, recognized.endpoint));
         debug_assert!(messages.iter().all(|at| octelium_llm::json::value_end(&sent, at.start) == Some(at.end)));
-        // Under another name, the maximum would escape the operator's `omit`.
-        let fitting =
-            Rewrite { output_max: rewrite.output_max.filter(|_| overrides.omitted_limit.is_none()), ..rewrite };
         let may_switch = candidate.provider.is_router_of_claude() && adds_cache_marks(plan, candidate);
         let caching = may_switch.then(|| router_switch(recognized.endpoint, candidate.provider, &sent)).flatten();
+        let changes = Edit { recognized, plan, candidate, rewrite, is_fitted, caching };
         let mut adapted = Vec::new();
         let mut edit = |cleaned: Option<Vec<u8>>| {
-            let rest = messages.as_ref().map(|at| [&sent[..at.start], &[PLACEHOLDER], &sent[at.end..]].concat());
-            let original = rest.as_deref().unwrap_or(&sent);
-            let mut copy = rewrite.apply(recognized, &plan.prompt, cleaned.as_deref().unwrap_or(original)).or(cleaned);
-            let edited = copy.as_deref().unwrap_or(original);
-            let fitted = match is_fitted {
-                true => translate::fit_parameters(recognized.endpoint, edited, &fitting),
-                false => without_refused_hints(recognized.endpoint, edited, plan, candidate),
+            let Some(messages) = &messages else {
+                let Edited { body, dropped } = changes.apply(cleaned.as_deref().unwrap_or(&sent));
+                adapted = dropped;
+                return body.or(cleaned);
             };
-            if let Some(fitted) = fitted {
-                copy = Some(fitted.body);
-                adapted = fitted.dropped;
+            let edited = changes.apply_around(&sent, messages);
+            adapted.clone_from(&edited.dropped);
+            let rest = edited.body.as_ref()?;
+            if uncopied.is_some() {
+                return Some(rest.clone());
             }
-            if let Some(switch) = &caching {
-                copy = Some(octelium_llm::edit::apply(Json::new(copy.as_deref().unwrap_or(original)), switch));
-            }
-            let copy = overrides.apply(recognized.endpoint, copy.as_deref().unwrap_or(original)).or(copy)?;
-
-            let Some(messages) = messages.clone().filter(|_| uncopied.is_none()) else { return Some(copy) };
-            let at = placeholder_in(&copy);
-            Some([&copy[..at], &sent[messages], &copy[at + 1..]].concat())
+            let at = placeholder_in(rest);
+            Some([&rest[..at], &sent[messages.clone()], &rest[at + 1..]].concat())
         };
         let body = match edit(cleaned).map(|copy| (copy.len(), buffer::counted(copy.into(), self.reserver.reserve()))) {
             None => {

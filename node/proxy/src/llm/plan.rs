@@ -1,6 +1,6 @@
 //! Decides which targets a request may go to, in which order, and which budgets it passes.
 
-mod budgets;
+pub(super) mod budgets;
 mod duties;
 mod order;
 pub(super) mod tool_models;
@@ -11,10 +11,7 @@ use octelium_actors::router::{
     Route,
     models::{Cache, Funding, ModelName, ModelRoute, Resolved, Target, TokenLimit, budget::Spender},
 };
-use octelium_api::{
-    core::service::spec::config::llm::{Unsupported, model_route::Api},
-    usage::TEAM_PAYER,
-};
+use octelium_api::core::service::spec::config::llm::{Unsupported, model_route::Api};
 use octelium_llm::{
     Endpoint, Prompt, Protocol, Recognized, azure,
     catalog::Feature,
@@ -25,16 +22,17 @@ use octelium_policy::{Budget, Expression, Value};
 use octelium_translate::{Provider, Refused, Way, way};
 
 pub(super) use self::budgets::Coverage;
-use self::budgets::Spending;
+use self::budgets::{Charged, Spending};
 use super::{
     ModelContext,
+    prepared::Prepared,
     queue::{self, Place},
     stages::Admitted,
     stored::Accounts,
 };
 use crate::{
     Now,
-    budgets::{Limits, limits_of},
+    budgets::Limits,
     decision::context::RequestContext,
     exchange::Exchange,
     inbound::body,
@@ -66,6 +64,7 @@ pub(super) struct Plan {
     pub accounts: Option<Rc<Accounts>>,
     /// Why a target that could have served it is no candidate.
     pub obstacle: Option<Box<Rejection>>,
+    pub prepared: Option<Rc<Prepared>>,
 }
 
 /// A target that a request may go to.
@@ -235,11 +234,14 @@ impl Plan {
             entry: model,
             unix_nanos,
         };
-        let (payer, budgets) = spending.select(&mut candidates);
-        let (mut limits, shadow_limits) = match recognized.endpoint.is_metered() {
-            true => limits_of(&budgets, spender, call.end_user(), unix_nanos)?,
-            false => (Limits::new(), Limits::new()),
-        };
+        // A plugin may choose another model for each call.
+        let prepared =
+            chosen.is_none().then(|| Prepared::find(cx, exchange.session(), (name, model), unix_nanos)).flatten();
+        if let Some(prepared) = &prepared {
+            call.prepared.get_or_init(|| prepared.clone());
+        }
+        let Charged { group, payer, mut limits, shadow_limits } =
+            spending.charged(&mut candidates, prepared.as_deref())?;
         for limit in models.limits.iter().filter(|_| recognized.endpoint.is_metered()) {
             select(&mut limits, limit, &mut view)?;
         }
@@ -267,7 +269,7 @@ impl Plan {
         }
         let may_wait = models.queue.caller_max > 0 || candidates.iter().any(|one| one.target.max_concurrent > 0);
         let place = match may_wait {
-            true => Place::new(&models.queue, queue::payer(session, route, &prompt.model, payer), &mut view)?,
+            true => Place::new(&models.queue, queue::payer(session, route, &prompt.model, &group), &mut view)?,
             false => Place::unranked(&models.queue),
         };
         let user = session.filter(|_| models.has_pseudonyms).map(|session| &session.user.reference.uid);
@@ -282,7 +284,7 @@ impl Plan {
             candidates,
             limits,
             shadow_limits,
-            payer: spender.team.map_or_else(|| payer.into(), |team| [TEAM_PAYER, team.name].concat().into()),
+            payer,
             prompt,
             place,
             unix_nanos,
@@ -292,6 +294,7 @@ impl Plan {
             cache,
             accounts: None,
             obstacle,
+            prepared,
         })
     }
 }

@@ -14,7 +14,10 @@ use crate::{
     exchange::{Exchange, Request},
     llm, mcp,
     observe::{
-        access_log::{members::Members, record::Record},
+        access_log::{
+            members::Members,
+            record::{PartiesMemo, Record},
+        },
         telemetry::{Finished, timeline::Operation, traffic::CalledTool},
     },
 };
@@ -61,6 +64,15 @@ pub(crate) fn record(out: &mut impl Members, record: &Record<'_>) {
             record.http(out);
             mcp::record::write(out, record, call);
         }),
+    }
+}
+
+/// Where the part of a record that names caller and Service is kept, if anywhere.
+#[inline]
+pub(crate) fn parties(exchange: &Exchange) -> Option<&PartiesMemo> {
+    match &exchange.request.protocol {
+        Protocol::Llm(call) => call.prepared.get()?.parties(exchange),
+        Protocol::Http | Protocol::Grpc(_) | Protocol::Mcp(_) | Protocol::A2a(_) => None,
     }
 }
 

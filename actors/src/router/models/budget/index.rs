@@ -96,6 +96,11 @@ impl Index {
         index
     }
 
+    /// Whether one is a clone of the other.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.by_name.ptr_eq(&other.by_name) || self.by_name.is_empty() && other.by_name.is_empty()
+    }
+
     /// The Budget with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<CompiledBudget>> {
         self.by_name.get(name)

@@ -1,6 +1,10 @@
 //! Which Budgets count a call. One that lists models counts only the attempts that those models serve.
 
-use std::{cell::Cell, sync::Arc};
+use std::{
+    cell::Cell,
+    rc::Rc,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use octelium_actors::router::{
     aliases::Serving,
@@ -9,10 +13,52 @@ use octelium_actors::router::{
         budget::{CompiledBudget, Selected, Spender},
     },
 };
+use octelium_api::usage::TEAM_PAYER;
 use octelium_policy::{Budget, Context};
+use smallvec::SmallVec;
 
 use super::Candidate;
-use crate::{budgets::Limits, llm::ModelContext};
+use crate::{
+    budgets::{Limits, limits_of},
+    llm::{ModelContext, prepared::Prepared},
+    memo::Memo,
+    respond::Rejection,
+};
+
+/// The accounts of a caller's last call. `None` if they were invalid, or differed between its targets.
+pub(in crate::llm) type AccountsMemo = Memo<Terms, Option<Charged>>;
+
+/// What the accounts depend on, beside what their [`Prepared`] stands for.
+#[derive(PartialEq)]
+pub(in crate::llm) struct Terms {
+    /// The address of each target, and its name of the model.
+    targets: SmallVec<[(usize, Arc<str>); 2]>,
+    /// They decide which Group pays, and change without a new Session.
+    group_sizes: SmallVec<[usize; 4]>,
+}
+
+/// Who pays for a call, and which of its tasks' and Budgets' limits count it.
+#[derive(Clone)]
+pub(in crate::llm) struct Charged {
+    /// The Group that pays unless a team does, or empty.
+    pub group: Rc<str>,
+    /// `team:NAME`, or else that Group.
+    pub payer: Rc<str>,
+    pub limits: Limits,
+    pub shadow_limits: Limits,
+}
+
+impl PartialEq for Charged {
+    fn eq(&self, other: &Self) -> bool {
+        let are_same = |own: &Limits, others: &Limits| {
+            own.len() == others.len()
+                && own.iter().zip(others).all(|(own, other)| own.0.is_same(&other.0) && own.1 == other.1)
+        };
+        (&self.group, &self.payer) == (&other.group, &other.payer)
+            && are_same(&self.limits, &other.limits)
+            && are_same(&self.shadow_limits, &other.shadow_limits)
+    }
+}
 
 /// Which of a call's limits count an attempt at one target.
 #[derive(Clone)]
@@ -48,8 +94,36 @@ pub(super) struct Spending<'a> {
 }
 
 impl<'a> Spending<'a> {
-    /// The Group that pays, and the Budgets of all candidates. Each candidate learns which of them aren't its own.
-    pub fn select(&self, candidates: &mut [Candidate]) -> (&'a str, Vec<Selected<'a>>) {
+    /// Each candidate learns which of these limits aren't its own.
+    pub fn charged(&self, candidates: &mut [Candidate], prepared: Option<&Prepared>) -> Result<Charged, Rejection> {
+        // An end user's account depends on how many others have one.
+        let may_remember = self.cx.call.end_user().is_empty() && self.cx.recognized.endpoint.is_metered();
+        let remembered = prepared.filter(|_| may_remember).map(|prepared| {
+            let sizes = self.spender.session.into_iter().flat_map(|session| &session.user.group_sizes);
+            let terms = Terms {
+                targets: candidates.iter().map(|it| (Arc::as_ptr(&it.target).addr(), it.model.clone())).collect(),
+                group_sizes: sizes.map(|size| size.load(Relaxed)).collect(),
+            };
+            prepared.accounts.get(terms, |_| {
+                self.compute(candidates).ok().filter(|_| candidates.iter().all(|it| it.coverage.exempt.is_none()))
+            })
+        });
+        remembered.and_then(|charged| (*charged).clone()).map_or_else(|| self.compute(candidates), Ok)
+    }
+
+    fn compute(&self, candidates: &mut [Candidate]) -> Result<Charged, Rejection> {
+        let (group, budgets) = self.select(candidates);
+        let (limits, shadow_limits) = match self.cx.recognized.endpoint.is_metered() {
+            true => limits_of(&budgets, self.spender, self.cx.call.end_user(), self.unix_nanos)?,
+            false => (Limits::new(), Limits::new()),
+        };
+        let group = Rc::<str>::from(group);
+        let payer = self.spender.team.map_or_else(|| group.clone(), |team| [TEAM_PAYER, team.name].concat().into());
+        Ok(Charged { group, payer, limits, shadow_limits })
+    }
+
+    /// The Group that pays, and the Budgets of all candidates.
+    fn select(&self, candidates: &mut [Candidate]) -> (&'a str, Vec<Selected<'a>>) {
         let depends_on_target = Cell::new(false);
         let (payer, mut all) = self.select_at(&candidates[0], &depends_on_target);
         if candidates.len() == 1 || !depends_on_target.get() {

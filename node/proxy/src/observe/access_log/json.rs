@@ -5,6 +5,7 @@ use octelium_api::Reference;
 use serde_json::Value;
 
 use super::members::Members;
+use crate::memo::Memo;
 
 /// Appends the members of an object. Each ends with a comma, and the end of the object takes the last one's place.
 pub struct Json<'a>(&'a mut Vec<u8>);
@@ -124,6 +125,15 @@ impl Members for Json<'_> {
         let start = self.0.len();
         self.object(key, members);
         cache.json.get_or_init(|| self.0[start..].into());
+    }
+
+    fn remembered<K: PartialEq>(&mut self, memo: &Memo<K, Vec<u8>>, key: K, members: impl FnOnce(&mut Self)) {
+        let text = memo.get(key, |_| {
+            let start = self.0.len();
+            members(self);
+            self.0.split_off(start)
+        });
+        self.0.extend_from_slice(&text);
     }
 
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T)) {

@@ -8,7 +8,7 @@ use octelium_telemetry::{otlp::Attributes, truncate};
 use serde_json::Value;
 
 use super::timestamp;
-use crate::exchange::Id;
+use crate::{exchange::Id, memo::Memo};
 
 /// Takes the members of an object. Keys have at most 28 bytes and need no escaping.
 pub trait Members {
@@ -26,6 +26,12 @@ pub trait Members {
     fn cached(&mut self, key: &'static str, cache: &Rendered, members: impl FnOnce(&mut Self));
     /// A list with an object for each item.
     fn objects<T>(&mut self, key: &'static str, items: &[T], members: impl Fn(&mut Self, &T));
+
+    /// Members that are the same for the same `key`. A format may keep them in `memo`.
+    #[inline(always)]
+    fn remembered<K: PartialEq>(&mut self, _memo: &Memo<K, Vec<u8>>, _key: K, members: impl FnOnce(&mut Self)) {
+        members(self);
+    }
 
     /// Text that may not be UTF-8.
     #[inline(always)]

@@ -1,6 +1,6 @@
 //! Writes records in the form of `AccessLog` of the resource model, with some members beside it that it lacks.
 
-use std::time::SystemTime;
+use std::{sync::Arc, time::SystemTime};
 
 use http::Version;
 use octelium_actors::{access::Reason, router::Access, sessions::Gate, versions};
@@ -17,13 +17,18 @@ use crate::{
         self,
         status::{CANCELLED, OK},
     },
-    hex, protocol,
+    hex,
+    memo::Memo,
+    protocol,
     respond::Code,
     response_guard::ResponseSummary,
 };
 
 /// The longest cause that is written: it may repeat what a caller sent.
 const CAUSE_BYTES_MAX: usize = 1024;
+
+/// The members of `common` that a caller has in each record at a Service, by the rule that has allowed it.
+pub type PartiesMemo = Memo<Arc<RuleId>, Vec<u8>>;
 
 /// The record of an exchange.
 pub struct Record<'a> {
@@ -195,11 +200,27 @@ impl Record<'_> {
 
     fn common(&self, out: &mut impl Members) {
         let Exchange { request, outcome, .. } = self.exchange;
-        let (route, session) = (request.route.as_deref(), self.exchange.session());
         out.time("startedAt", request.started);
         if let Some(ended) = self.ended {
             out.time("endedAt", ended);
         }
+        let granted = outcome.decision.as_ref().filter(|decision| decision.is_allowed).map(|decision| &decision.reason);
+        match (granted, protocol::observe::parties(self.exchange)) {
+            (Some(Reason::PolicyMatch { rule, error: None }), Some(memo)) => {
+                out.remembered(memo, rule.clone(), |out| self.parties(out));
+            }
+            _ => self.parties(out),
+        }
+        if outcome.is_stream {
+            out.id("connectionID", request.id);
+            out.number("sequence", self.ended.is_some().into());
+        }
+    }
+
+    /// Who has called what, and how that was decided.
+    fn parties(&self, out: &mut impl Members) {
+        let Exchange { request, outcome, .. } = self.exchange;
+        let (route, session) = (request.route.as_deref(), self.exchange.session());
         out.plain("status", outcome.status().as_bytes());
         if let Some(route) = route {
             out.plain("mode", route.mode.as_str_name().as_bytes());
@@ -214,10 +235,6 @@ impl Record<'_> {
         out.reference("serviceRef", route.map(|route| &route.reference));
         out.reference("namespaceRef", route.map(|route| &*route.namespace));
         out.reference("regionRef", self.region);
-        if outcome.is_stream {
-            out.id("connectionID", request.id);
-            out.number("sequence", self.ended.is_some().into());
-        }
     }
 
     pub(crate) fn call(&self, out: &mut impl Members) {
