@@ -402,9 +402,9 @@ async fn a_connection_that_reaches_its_stream_limit_is_reported() {
     for expected in [0.0, 1.0] {
         let response = client.send_request(request("GET", "svc", "/"), true).unwrap();
         open.push((response, soon("the request", silent.accept()).await.unwrap()));
-        let mut metrics = crate::support::http::Connection::plain(node.metrics.unwrap()).await;
         // The worker may dial the upstream before it counts.
         let is_counted = async || {
+            let mut metrics = crate::support::http::Connection::plain(node.metrics.unwrap()).await;
             let text = metrics.call(&crate::support::http::get("metrics", "/metrics")).await.text();
             let count = crate::fixtures::metrics::value(&text, "octelium_http2_stream_limit_reached_total");
             (count == expected).then_some(())
