@@ -26,7 +26,7 @@ jobs:
           - {system: macos-arm64, runner: macos-15}
           - {system: windows-amd64, runner: windows-2025}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+    timeout-minutes: 240
     defaults:
       run:
         shell: bash
@@ -39,14 +39,16 @@ jobs:
         with:
           persist-credentials: false
       - name: Install Rust
-        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+        run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - name: Build the programs on the oldest Linux
         if: runner.os == 'Linux'
         run: |
           docker run --rm --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" --workdir /source "$OLDEST_LINUX" bash -ec "
             apt-get update -qq
-            DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends build-essential ca-certificates python3
-            PATH=/rust/bin:\$PATH packaging/compile target/packaged
+            DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends build-essential ca-certificates nghttp2-client openssl python3
+            export PATH=/rust/bin:\$PATH
+            packaging/train target/node.profdata
+            packaging/compile target/packaged --profile-use target/node.profdata
             chown -R $(id -u):$(id -g) target"
           packaging/glibc target/packaged/release/{octelium-node,octeliumctl,octelium}
       # The image takes its libraries and CA roots from the runner, whose system gets security updates for longer.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The load of pgo.sh: trains an instrumented node, or compares two builds. Needs h2load and openssl.
+"""The load of packaging/train and pgo.sh: trains an instrumented node, or compares two builds. Needs h2load and openssl.
 
 Each DIRECTORY holds octelium-node and octeliumctl. A node runs on one core; h2load and the upstream share another.
 """
@@ -19,7 +19,7 @@ from statistics import geometric_mean, median
 from typing import NamedTuple
 
 sys.dont_write_bytecode = True
-from upstream import MESSAGE, PACED  # noqa: E402
+from upstream import LENGTHY, MESSAGE, PACED  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 CORES = sorted(os.sched_getaffinity(0))
@@ -56,6 +56,12 @@ def agent_turn(scenario, model, service="ai"):
     return load._replace(scenario=scenario, is_tls=scenario == "turntls", headers=(f":authority: {service}.bench.local", *load.headers[1:]))
 
 
+def events(connections, path="/v1/chat/completions", model="fast"):
+    """Many streams of 500 events that arrive one by one."""
+    load = chat(connections, share=0.005, model=model, stream=True, messages=[{"role": "user", "content": f"Think {PACED} and {LENGTHY}."}])
+    return load._replace(scenario="turn", path=path)
+
+
 def mcp(service, method, share, **params):
     """A load for mode MCP."""
     meta = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
@@ -80,7 +86,7 @@ COMPARED = {
     "A paced turn": agent_turn("turn", "fast"),
     "A tool call": mcp("few", "tools/call", 0.5, name="few-tool_0", arguments={"owner": "example-org", "body": "It hasn't arrived. " * 40}),
 }
-# The compiler optimises for size what the training never runs, so this also has a little of the less common paths.
+# The compiler takes a branch that the training never runs for a rare one, so this also has a little of the less common paths.
 TRAINED = [
     *COMPARED.values(),
     Load("h1", 16, 1, True),
@@ -94,6 +100,7 @@ TRAINED = [
     Load("token", is_tls=True, path="/api/items?page=2", headers=BROWSER, share=0.5),
     Load("token", 4, 10, True, path="/api/items?page=2", headers=BROWSER),
     Load("defaults"),
+    Load("metered", share=0.5),
     Load("h2up", share=0.5),
     Load("grpc", 4, 10, True, path="/bench.Echo/Call", body=MESSAGE, headers=GRPC, share=0.5),
     Load("hdr", headers=("x-drop-me: 1",), share=0.5),
@@ -109,8 +116,13 @@ TRAINED = [
     chat(4, 10, share=0.1, stream=True, stream_options={"include_usage": True}),
     chat(4, turns=100, share=0.02, stream=True),
     chat(1, turns=2000, share=0.001),
-    chat(32)._replace(scenario="turn"),
-    chat(32)._replace(scenario="turntls", is_tls=True),
+    chat(16, share=1)._replace(scenario="turn"),
+    chat(16, share=1)._replace(scenario="turntls", is_tls=True),
+    # Neither its accounts nor its edit can be remembered.
+    chat(16, share=0.25, user="customer", metadata={"note": "x" * 1024})._replace(scenario="turn"),
+    events(50),
+    events(50, "/v1/messages", "messages"),
+    events(50)._replace(scenario="turntls", is_tls=True),
     agent_turn("turn", "translated"),
     *(agent_turn("turntls", model) for model in ("fast", "translated")),
     *(agent_turn(scenario, "fast", "plain") for scenario in ("turn", "turntls")),

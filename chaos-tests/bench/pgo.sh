@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # Builds the packages with what the compiler learned from a node under load (profile-guided optimisation), and prints how much
-# CPU their node uses beside that of the usual packages.
+# CPU their node uses beside that of a build without a profile.
 #
 #     chaos-tests/bench/pgo.sh [OPTION…]     the options are those of packaging/build, such as --fast
 #
 # The packages go to target/packages, and their programs to target/pgo/release. ROUNDS (default 10) sets the rounds of the comparison;
-# 0 leaves it out. Needs the toolchain's component llvm-tools, h2load (Debian package nghttp2-client), openssl and what
-# packaging/build needs.
+# 0 leaves it out. Needs what packaging/train and packaging/build need.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 
@@ -17,28 +16,17 @@ cargo() { (cd "$root" && command cargo "$@"); }
 case ${1:-} in -h | --help) sed -n '2,/^set/s/^# \?//p' "${BASH_SOURCE[0]}"; exit ;; esac
 rounds=${ROUNDS:-10}
 [[ $rounds =~ ^[0-9]+$ ]] || fail "ROUNDS is not a number: $rounds"
-profdata=$(cd "$root" && rustc --print target-libdir)/../bin/llvm-profdata
-[ -x "$profdata" ] || fail "there is no llvm-profdata: rustup component add llvm-tools"
-command -v h2load >/dev/null || fail "there is no h2load: install nghttp2-client"
-command -v openssl >/dev/null || fail "there is no openssl: install it"
 command -v objcopy >/dev/null || fail "there is no objcopy: install binutils"
 target=$(cargo metadata --format-version=1 --no-deps | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')
 out=$target/pgo
-unset LLVM_PROFILE_FILE
+
+step "training"
+"$root/packaging/train" "$out/node.profdata"
 
 if [ "$rounds" -gt 0 ]; then
     step "building the plain node"
     "$root/packaging/compile" "$target/packaged"
 fi
-
-step "building the instrumented node"
-"$root/packaging/compile" "$out/instrumented" --profile-generate "$out/profiles"
-
-step "training"
-rm -rf "$out/profiles"
-"$root/chaos-tests/bench/pgo.py" train "$out/instrumented/release"
-compgen -G "$out/profiles/*.profraw" >/dev/null || fail "the node wrote no profile to $out/profiles"
-"$profdata" merge -o "$out/node.profdata" "$out/profiles"
 
 step "building the optimised node"
 "$root/packaging/compile" "$out" --profile-use "$out/node.profdata"
