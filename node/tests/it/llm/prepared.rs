@@ -135,7 +135,8 @@ async fn outcome(gateway: &Gateway, ask: &Ask, is_ann: bool) -> (String, String,
     let answer = gateway.ask(&ask.clone().by(if is_ann { &gateway.ann } else { &gateway.bob })).await;
     assert_eq!(answer.status, 200, "{}", answer.text());
 
-    let (sent, mut record) = (gateway.provider(ask.format).last(), gateway.record(&answer).await);
+    let sent = gateway.provider(ask.format).last();
+    let mut record = gateway.record(&answer).await;
     comparable(&mut record);
     // A stream tops its reservations up as its events happen to arrive.
     let llm = &mut record["entry"]["info"]["llm"];
@@ -168,7 +169,8 @@ async fn remembering_changes_nothing_that_is_sent_charged_or_recorded() {
         };
         tokio::join!(change.make(&with_it), change.make(&without));
         for _ in 0..CALLS {
-            let (ask, is_ann) = (any_call(&mut dice), dice.below(4) > 0);
+            let ask = any_call(&mut dice);
+            let is_ann = dice.below(4) > 0;
             let (found, expected) = tokio::join!(outcome(&with_it, &ask, is_ann), outcome(&without, &ask, is_ann));
             assert_eq!(found, expected, "seed {seed}, round {round}: {ask:?}");
         }

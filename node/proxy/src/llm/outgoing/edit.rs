@@ -53,7 +53,8 @@ pub(super) struct Edit<'a> {
 
 impl Edit<'_> {
     pub fn apply(&self, body: &[u8]) -> Edited {
-        let (endpoint, overrides) = (self.recognized.endpoint, &self.candidate.target.overrides);
+        let endpoint = self.recognized.endpoint;
+        let overrides = &self.candidate.target.overrides;
         let mut edited = Edited { body: self.rewrite.apply(self.recognized, &self.plan.prompt, body), dropped: vec![] };
 
         if let Some(Fitted { body, dropped }) = self.fit(edited.body.as_deref().unwrap_or(body)) {

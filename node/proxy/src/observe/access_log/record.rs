@@ -220,7 +220,8 @@ impl Record<'_> {
     /// Who has called what, and how that was decided.
     fn parties(&self, out: &mut impl Members) {
         let Exchange { request, outcome, .. } = self.exchange;
-        let (route, session) = (request.route.as_deref(), self.exchange.session());
+        let route = request.route.as_deref();
+        let session = self.exchange.session();
         out.plain("status", outcome.status().as_bytes());
         if let Some(route) = route {
             out.plain("mode", route.mode.as_str_name().as_bytes());
