@@ -185,3 +185,17 @@ async fn remembering_changes_nothing_that_is_sent_charged_or_recorded() {
     .await;
     assert!(!has_prepared_calls(&without).await);
 }
+
+#[tokio::test]
+async fn a_tool_that_a_message_adds_keeps_the_choice_of_tools() {
+    let gateway = Gateway::start().await;
+    Change::service(&mut Dice(1)).make(&gateway).await;
+    let tool = json!({ "type": "function", "function": { "name": "read", "parameters": { "type": "object" } } });
+
+    for (added, expected) in [(json!([]), Value::Null), (json!([tool]), json!("none")), (json!([]), Value::Null)] {
+        let messages = json!([{ "role": "user", "content": "hi", "tools": added }]);
+        let ask = Format::Chat.ask("fast").with(json!({ "messages": messages, "tools": [], "tool_choice": "none" }));
+        let (_, sent, _) = outcome(&gateway, &ask, true).await;
+        assert_eq!(sent.parse::<Value>().unwrap()["tool_choice"], expected, "{sent}");
+    }
+}

@@ -29,6 +29,8 @@ pub(in crate::llm) struct Terms {
     output_max: Option<u64>,
     parameters: Parameters,
     unsupported: Unsupported,
+    /// Messages can add some, so the rest of the body doesn't tell.
+    has_tools: bool,
     switches: [bool; 5],
 }
 
@@ -94,6 +96,7 @@ impl Edit<'_> {
             output_max,
             parameters,
             unsupported: self.plan.unsupported,
+            has_tools: !self.plan.prompt.tools.is_empty(),
             switches: [is_enforced, follows_litellm, caller_id.is_some(), keeps_caller, self.is_fitted],
         }
     }
