@@ -39,7 +39,7 @@ use crate::{
 
 /// The longest text or definition that an expression may make.
 const TEXT_BYTES_MAX: usize = 256 << 10;
-const MODEL_BYTES_MAX: usize = 256;
+pub(super) const MODEL_BYTES_MAX: usize = 256;
 
 /// What has been decided for a call.
 #[derive(Default)]

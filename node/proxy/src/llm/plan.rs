@@ -25,6 +25,7 @@ pub(super) use self::budgets::Coverage;
 use self::budgets::{Charged, Spending};
 use super::{
     ModelContext,
+    amend::MODEL_BYTES_MAX,
     prepared::Prepared,
     queue::{self, Place},
     stages::Admitted,
@@ -234,9 +235,10 @@ impl Plan {
             entry: model,
             unix_nanos,
         };
-        // A plugin may choose another model for each call.
+        // A plugin may choose another model for each call, and an expression may make its name of a whole body.
+        let may_remember = chosen.is_none() && candidates.iter().all(|one| one.model.len() <= MODEL_BYTES_MAX);
         let prepared =
-            chosen.is_none().then(|| Prepared::find(cx, exchange.session(), (name, model), unix_nanos)).flatten();
+            may_remember.then(|| Prepared::find(cx, exchange.session(), (name, model), unix_nanos)).flatten();
         if let Some(prepared) = &prepared {
             call.prepared.get_or_init(|| prepared.clone());
         }
