@@ -71,6 +71,10 @@ impl Prepared {
 
         TABLE.with_borrow_mut(|table| {
             let minute = unix_nanos / MINUTE_NANOS;
+            // A slow upload, or each line of a batch, would otherwise drop the entries of all others.
+            if minute < table.minute {
+                return None;
+            }
             if table.minute != minute || !table.budgets.is_same(&cx.routes.budgets) {
                 *table = Table { budgets: cx.routes.budgets.clone(), minute, entries: BoundedMap::default() };
             }
