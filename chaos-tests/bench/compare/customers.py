@@ -9,7 +9,7 @@ import secrets
 import socket
 import ssl
 import sys
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
@@ -60,7 +60,7 @@ def add(directory: Path, tls_port: int, count: int) -> list[str]:
     """Returns their keys. That of a single customer is issued. Many are imported, which takes far fewer calls."""
     administrator = Administrator(directory, tls_port)
     names = [f"customer-{number}" for number in range(count)]
-    expires = (datetime.now(UTC) + timedelta(days=1)).isoformat()
+    expires = (datetime.now(timezone.utc) + timedelta(days=1)).isoformat()
     for first in range(0, count, CUSTOMERS_PER_APPLY):
         changes = []
         for name in names[first : first + CUSTOMERS_PER_APPLY]:
