@@ -40,6 +40,7 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
+      # The last step takes over 9 GiB. A public repository's runners have 16 GB; a private one must name larger runners above.
       - name: Build the programs on the oldest Linux
         if: runner.os == 'Linux'
         run: |
