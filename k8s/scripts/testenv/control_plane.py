@@ -73,7 +73,9 @@ class ControlPlane:
             f"--advertise-client-urls=http://127.0.0.1:{self.etcd_port}",
             f"--listen-peer-urls=http://127.0.0.1:{self.etcd_peer_port}",
         )
-        run(*NEW_CERTIFICATE, "-subj", "/CN=testenv", "-keyout", "ca.key", "-out", "ca.crt", cwd=state)
+        # Python's default context refuses a CA without a key usage.
+        usage = ["-addext", "keyUsage=critical,keyCertSign"]
+        run(*NEW_CERTIFICATE, *usage, "-subj", "/CN=testenv", "-keyout", "ca.key", "-out", "ca.crt", cwd=state)
         run("openssl", "genrsa", "-out", state / "accounts.key", "2048")
         self.issue("api", "/CN=api", f"IP:{self.address},IP:10.96.0.1,DNS:kubernetes.default.svc")
         self.issue("admin", "/O=system:masters/CN=admin", "DNS:admin")
