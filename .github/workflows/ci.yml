@@ -33,6 +33,9 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -41,7 +44,7 @@ jobs:
         id: cache
         with:
           path: ~/octelium-ci.tar
-          key: ${{ inputs.full && 'full' || 'gate' }}-ubuntu-24.04-rust-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/**', '.ci/**') }}
+          key: ${{ inputs.full && 'full' || 'gate' }}-ubuntu-24.04-rust-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.python-version', '.cargo/**', '.ci/**') }}
       - name: Unpack the cache
         if: steps.cache.outputs.cache-hit == 'true'
         run: sudo tar -xf ~/octelium-ci.tar --numeric-owner -C /var/cache && rm -f ~/octelium-ci.tar

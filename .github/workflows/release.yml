@@ -40,6 +40,10 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
+      - uses: actions/setup-python@v6
+        if: runner.os == 'Linux'
+        with:
+          python-version-file: .python-version
       # The last step takes over 9 GiB. A public repository's runners have 16 GB; a private one must name larger runners above.
       - name: Build the programs on the oldest Linux
         if: runner.os == 'Linux'
@@ -106,6 +110,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: actions/download-artifact@v6
         with:
           pattern: part-*

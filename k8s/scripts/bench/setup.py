@@ -142,7 +142,7 @@ class Setup:
         self.tls.load_cert_chain(self.state / "admin.crt", self.state / "admin.key")
 
     @contextlib.contextmanager
-    def api(self) -> Iterator["Api"]:
+    def api(self) -> Iterator[Api]:
         with contextlib.closing(http.client.HTTPSConnection(self.address, context=self.tls, timeout=120)) as connection:
             connection.connect()
             yield Api(connection)

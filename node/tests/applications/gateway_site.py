@@ -65,7 +65,7 @@ class Site:
 
     @classmethod
     @contextmanager
-    def start(cls, programs: Path) -> Iterator["Site"]:
+    def start(cls, programs: Path) -> Iterator[Site]:
         """Also replaces this process's environment, so that all clients use the proxy, the node's CA and an empty home."""
         with Gateway.start(programs) as gateway, Proxy(("127.0.0.1", 0), Tunnel) as proxy, ExitStack() as stack:
             gateway.control("set", "clusterconfig", "spec.edition=2")

@@ -38,7 +38,7 @@ class Gitea:
 
     @classmethod
     @contextmanager
-    def start(cls, home: Path) -> Iterator["Gitea"]:
+    def start(cls, home: Path) -> Iterator[Gitea]:
         home.mkdir()
         (home / "app.ini").write_text(GITEA_SETTINGS)
         programs = TOOLS.parent / "servers/gitea/bin"

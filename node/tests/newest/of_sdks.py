@@ -4,7 +4,7 @@ import json
 import typing
 from collections.abc import Iterator
 from enum import Enum
-from typing import Any
+from typing import Any, get_type_hints
 
 import rules
 from anthropic.types import beta as anthropic
@@ -13,7 +13,6 @@ from names import ROOT, Kind, Name, literals, some
 from openai import types as openai
 from openai.types import chat, realtime, responses
 from pydantic import BaseModel
-from typing_extensions import get_type_hints
 
 FORMATS = "api/formats/llm/src"
 CATALOG = "api/catalog/usage.json"

@@ -125,7 +125,7 @@ class Gateway:
 
     @classmethod
     @contextmanager
-    def start(cls, programs: Path, listener: str = "http://127.0.0.1:0") -> Iterator["Gateway"]:
+    def start(cls, programs: Path, listener: str = "http://127.0.0.1:0") -> Iterator[Gateway]:
         with ExitStack() as stack:
             home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             mock = stack.enter_context(Mock(("127.0.0.1", 0), Handler))
