@@ -74,5 +74,5 @@ def write(output, name, layer, config, compressor=GZIP):
 def write_c_program(output, name, source, environment=()):
     """Writes an image that runs one statically linked C program."""
     program = Path(output).with_suffix(".program")
-    run("cc", "-static", "-pthread", "-O2", "-s", "-o", program, source)
+    run("cc", "-std=c23", "-static", "-pthread", "-O2", "-s", "-o", program, source)
     write(output, name, tar({"/program": program.read_bytes()}), {"Entrypoint": ["/program"], "Env": list(environment)})

@@ -1,5 +1,6 @@
 // An upstream for requests without a body. It listens on $PORT and answers "$VERSION $GREETING <path>".
 // Like many real servers, it opens its port late and exits on SIGTERM without draining.
+#define _POSIX_C_SOURCE 200809L
 #include <netinet/in.h>
 #include <pthread.h>
 #include <signal.h>
@@ -18,7 +19,7 @@ static void *serve(void *argument) {
         dprintf(connection, "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s", strlen(body), body);
     }
     fclose(input);
-    return NULL;
+    return nullptr;
 }
 
 int main(void) {
@@ -32,8 +33,8 @@ int main(void) {
         return 1;
     }
     for (;;) {
-        long connection = accept(listener, NULL, NULL);
+        long connection = accept(listener, nullptr, nullptr);
         pthread_t thread;
-        if (connection >= 0 && pthread_create(&thread, NULL, serve, (void *)connection) == 0) pthread_detach(thread);
+        if (connection >= 0 && pthread_create(&thread, nullptr, serve, (void *)connection) == 0) pthread_detach(thread);
     }
 }

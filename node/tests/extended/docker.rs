@@ -30,7 +30,7 @@ const INSIDE: &str = "OCTELIUM_TEST_ENGINE_DIRECTORY";
 
 /// A registry that has the image `web:1` for the user `org` with the password `pw`.
 async fn registry(directory: &Path) -> Upstream {
-    let script = "cc -static -O1 -s -o server \"$0/server.c\" && tar cf layer server && gzip -k layer";
+    let script = "cc -std=c23 -static -O1 -s -o server \"$0/server.c\" && tar cf layer server && gzip -k layer";
     assert!(Command::new("sh").args(["-c", script, FILES]).current_dir(directory).status().await.unwrap().success());
     let digest = |bytes: &[u8]| {
         let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, bytes);

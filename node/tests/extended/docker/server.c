@@ -1,4 +1,5 @@
 // Answers with its user and the variable GREETING. After a request for /fail it answers 500.
+#define _POSIX_C_SOURCE 200809L
 #include <netinet/in.h>
 #include <signal.h>
 #include <stdio.h>
@@ -17,7 +18,7 @@ int main(int count, char **arguments) {
     if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 64)) return 2;
     for (;;) {
         char request[8192] = {0}, body[256];
-        int caller = accept(listener, NULL, NULL);
+        int caller = accept(listener, nullptr, nullptr);
         if (read(caller, request, sizeof request - 1) > 0) {
             if (strstr(request, "GET /fail ")) status = 500;
             int length = snprintf(body, sizeof body, "%d %s", getuid(), getenv("GREETING"));
