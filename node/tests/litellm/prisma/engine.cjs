@@ -30,7 +30,7 @@ function tagged(value, type) {
 }
 
 function selection(field, type) {
-  const given = field.arguments.map(({ name, value }) => [name.value, tagged(valueFromASTUntyped(value), type)]);
+  const given = (field.arguments ?? []).map(({ name, value }) => [name.value, tagged(valueFromASTUntyped(value), type)]);
   const selected = (field.selectionSet?.selections ?? []).map((inner) => [
     inner.name.value,
     inner.selectionSet ? selection(inner, types.get(`${type}.${inner.name.value}`)) : true,
