@@ -10,7 +10,6 @@ from ..common import REPOSITORY, run
 MODULE = Path(__file__).with_name("suite")
 OUTPUT = REPOSITORY / "target/conformance"
 SUITE = OUTPUT / "suite"
-TOOLCHAIN = "go1.27.3"
 BACKEND_PACKAGE = "sigs.k8s.io/gateway-api-conformance-images/echo-basic"
 # The suite's manifests name two versions. The later one serves for both.
 BACKEND_IMAGES = {
@@ -19,7 +18,7 @@ BACKEND_IMAGES = {
 
 
 def go(*arguments: str | Path) -> str:
-    script = f'source "$0" >&2 && GOTOOLCHAIN={TOOLCHAIN} go "$@"'
+    script = 'source "$0" >&2 && go "$@"'
     return str(run("bash", "-c", script, REPOSITORY / ".ci/recent-go", *arguments, cwd=MODULE))
 
 
