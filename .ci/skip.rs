@@ -30,7 +30,13 @@ pub fn skip_without_data(reason: &str) {
 pub fn log() -> PathBuf {
     // `.ci/time-tests` stands between Cargo and the tests.
     let cargo = env::var("CI_CARGO_PID").unwrap_or_else(|_| parent_id().to_string());
-    env::current_exe().expect("the test has a path").with_file_name(format!("skipped-{cargo}"))
+    profile_folder().join(format!("skipped-{cargo}"))
+}
+
+/// The folder that has the programs, such as `target/debug`. Cargo puts each test into `build/PACKAGE/HASH/out` below it.
+pub fn profile_folder() -> PathBuf {
+    let test = env::current_exe().expect("the test has a path");
+    test.ancestors().nth(5).expect("the test lies where Cargo has put it").to_owned()
 }
 
 /// A path below `target/tools`. Its first component names the script in `.ci/tools` that installs it. Skips the test if it is missing.

@@ -1,6 +1,6 @@
 //! The scripts of `node/tests/browser`, which drive Chromium.
 
-use std::{env, fs::File, io, net::SocketAddr, path::Path, time::Duration};
+use std::{fs::File, io, net::SocketAddr, path::Path, time::Duration};
 
 use tokio::{process::Command, task::spawn_blocking, time::timeout};
 
@@ -21,9 +21,9 @@ pub async fn change_addresses() -> File {
     lock_addresses(File::lock).await
 }
 
-/// The tests may run in several processes, so they lock the folder of their program.
+/// The tests may run in several processes, so they lock the folder of the programs.
 async fn lock_addresses(lock: fn(&File) -> io::Result<()>) -> File {
-    let folder = File::open(env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let folder = File::open(crate::skip::profile_folder()).unwrap();
     spawn_blocking(move || lock(&folder).map(|()| folder)).await.unwrap().unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! The real binary.
 
 use std::{
-    env, fs,
+    fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
@@ -33,9 +33,9 @@ pub struct Exit {
     pub errors: String,
 }
 
-/// Cargo tells a library no program's path. It puts programs beside `deps`, the folder of tests and benches.
+/// Cargo tells a library no program's path.
 fn program(name: &str) -> PathBuf {
-    env::current_exe().unwrap().parent().unwrap().with_file_name(name)
+    crate::skip::profile_folder().join(name)
 }
 
 /// The binary, with an environment that is empty but for what tests set.
