@@ -13,8 +13,8 @@ from collections import defaultdict
 from pathlib import Path
 
 ORDER = Path(__file__).resolve().with_name("function-order.txt")
-# The hashes of rustc's two manglings, the version in AWS-LC's prefix, and the number that LLVM gives a duplicate.
-UNSTABLE = re.compile(r"17h[0-9a-f]{16}E.*|(?<=Cs)[0-9A-Za-z]+_|(?<=^aws_lc_)[0-9_]+|\.[0-9]+$")
+# A crate's hash, back references, whose offsets depend on its length, the version in AWS-LC's prefix, and LLVM's number for a duplicate.
+UNSTABLE = re.compile(r"(?<=Cs)[0-9A-Za-z]+_|(?<=B)[0-9A-Za-z]{1,3}_|(?<=^aws_lc_)[0-9_]+|\.[0-9]+$")
 # Most instances of a widely used generic function never run, so they mustn't separate the functions that do.
 INSTANCES_MAX = 8
 
