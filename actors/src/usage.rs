@@ -120,7 +120,7 @@ impl Amount {
 pub(crate) struct Estimate {
     pub(crate) labels: Arc<Labels>,
     pub(crate) sums: Sums,
-    pub(crate) charges: SmallVec<[(Key, Amount); 2]>,
+    pub(crate) charges: SmallVec<(Key, Amount), 2>,
 }
 
 /// A call in flight. Dropping it charges nothing.
@@ -251,7 +251,7 @@ impl Call {
     /// Counts its usage, and settles its reservations.
     pub fn settle(mut self, sums: Sums, used: impl Iterator<Item = (Hold, u64)>) {
         // Holds take the lock when they are dropped unsettled, so they outlive it.
-        let mut holds: SmallVec<[(Hold, u64); 4]> = used.collect();
+        let mut holds: SmallVec<(Hold, u64), 4> = used.collect();
         let mut table = self.ledger.change(self.shard, self.is_to_model);
         for (hold, used) in holds.iter_mut().filter(|(hold, _)| hold.is_in(&self.ledger)) {
             hold.end(*used, |key, amount| table.changes.charge(key, amount));

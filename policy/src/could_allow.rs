@@ -1,6 +1,6 @@
 //! Tells whether a caller could be allowed to use a Service at all, before there is a request. Used to list a User's Services.
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::{
     Budget, Context, Effect, EvalError, Policy,
@@ -57,9 +57,9 @@ fn first_effect<'p>(
     has_input: bool,
 ) -> Option<Effect> {
     let mut budget = Budget::new();
-    let policies: SmallVec<[&Policy; 8]> = policies.map(|policy| policy.for_context(ctx)).collect();
+    let policies: SmallVec<&Policy, 8> = policies.map(|policy| policy.for_context(ctx)).collect();
     // Evaluated when the first rule of a policy is reached, as in `decide`, so that it costs no more.
-    let mut enforced: SmallVec<[Option<Option<EnforcedRules>>; 8]> = smallvec![None; policies.len()];
+    let mut enforced: SmallVec<Option<Option<EnforcedRules>>, 8> = policies.iter().map(|_| None).collect();
     let mut teams = AllowingTeams::default();
     let used_slots = policies.iter().fold(0, |used, policy| used | policy.used_slots());
     for slot in (0..SLOTS).filter(|slot| used_slots & (1 << slot) != 0) {

@@ -94,7 +94,7 @@ impl From<Candidate> for CandidateList {
 }
 
 /// The result of [`PathIndex::candidates`]: merges ordered lists. Each is its next element and the ones after it.
-pub struct Candidates<'i>(SmallVec<[(Candidate, &'i [Candidate]); 4]>);
+pub struct Candidates<'i>(SmallVec<(Candidate, &'i [Candidate]), 4>);
 
 impl Iterator for Candidates<'_> {
     type Item = Candidate;

@@ -79,7 +79,7 @@ impl Counter {
 #[derive(Default)]
 pub(super) struct Ring {
     /// Most callers are rare, and need no allocation.
-    batches: SmallVec<[Batch; 1]>,
+    batches: SmallVec<Batch, 1>,
     admitted: u64,
     window_ns: u64,
 }

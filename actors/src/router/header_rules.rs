@@ -63,7 +63,7 @@ pub struct IdentityToken {
 #[derive(Debug, Default)]
 pub struct HeaderEdits {
     /// Set or appended, in this order.
-    pub add: SmallVec<[AddHeader; 1]>,
+    pub add: SmallVec<AddHeader, 1>,
     /// Headers that are removed.
     pub remove: Box<[HeaderName]>,
 }

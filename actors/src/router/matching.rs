@@ -30,7 +30,7 @@ pub struct Site<'r, 'h> {
     index: &'r Index,
     host: &'h str,
     /// The most specific first.
-    groups: SmallVec<[&'r Group; 4]>,
+    groups: SmallVec<&'r Group, 4>,
     /// Whether a team has the host.
     is_teams: bool,
     /// The owner's oldest route that asks for a Session, if people can log in here.

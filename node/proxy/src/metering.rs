@@ -65,7 +65,7 @@ enum Verdict {
 
 /// A metered request. Dropping it settles it.
 pub struct Metered {
-    reservations: SmallVec<[Reservation; 2]>,
+    reservations: SmallVec<Reservation, 2>,
     call: Option<usage::Call>,
     price: u64,
     verdict: Verdict,
@@ -242,7 +242,7 @@ impl Admission<'_> {
     }
 
     /// Takes all that it needs from this node's shares, or nothing.
-    fn try_reserve(&self, reservations: &mut SmallVec<[Reservation; 2]>) -> bool {
+    fn try_reserve(&self, reservations: &mut SmallVec<Reservation, 2>) -> bool {
         for (limit, key) in self.limits {
             let Some(hold) = self.cx.proxy.views.budgets.try_reserve(&limit.budget, &self.claim(limit, key)) else {
                 // Requests that held one budget while they waited for another could block each other.
@@ -254,11 +254,7 @@ impl Admission<'_> {
         true
     }
 
-    async fn reserve(
-        &self,
-        exchange: &Exchange,
-        reservations: &mut SmallVec<[Reservation; 2]>,
-    ) -> Result<(), Rejection> {
+    async fn reserve(&self, exchange: &Exchange, reservations: &mut SmallVec<Reservation, 2>) -> Result<(), Rejection> {
         let RouteContext { proxy, route, .. } = self.cx;
         let claims: Vec<_> = self.limits.iter().map(|(limit, key)| (&limit.budget, self.claim(limit, key))).collect();
         let owner = plugins::owner(route, exchange.session(), self.request);

@@ -32,7 +32,12 @@ impl Block {
     #[inline(always)]
     fn new(bytes: &[u8; BLOCK_BYTES]) -> Self {
         let lanes = bytes.as_chunks().0;
-        Self([u8x16::new(lanes[0]), u8x16::new(lanes[1]), u8x16::new(lanes[2]), u8x16::new(lanes[3])])
+        Self([
+            u8x16::from_array(lanes[0]),
+            u8x16::from_array(lanes[1]),
+            u8x16::from_array(lanes[2]),
+            u8x16::from_array(lanes[3]),
+        ])
     }
 
     /// What `test` sets in any lane. That costs less than a mask.
@@ -45,7 +50,7 @@ impl Block {
     /// The bytes in which `test` sets the highest bit.
     #[inline(always)]
     fn mask(self, test: impl Fn(u8x16) -> u8x16) -> u64 {
-        let of = |lane: usize| u64::from(test(self.0[lane]).move_mask() as u16) << (LANE_BYTES * lane);
+        let of = |lane: usize| u64::from(test(self.0[lane]).to_bitmask() as u16) << (LANE_BYTES * lane);
         of(0) | of(1) | of(2) | of(3)
     }
 
@@ -59,12 +64,12 @@ impl Block {
 
 #[inline(always)]
 fn is(lane: u8x16, byte: u8) -> u8x16 {
-    lane.cmp_eq(u8x16::new([byte; LANE_BYTES]))
+    lane.simd_eq(u8x16::from_array([byte; LANE_BYTES]))
 }
 
 #[inline(always)]
 fn is_control(lane: u8x16) -> u8x16 {
-    lane.min(u8x16::new([0x1f; LANE_BYTES])).cmp_eq(lane)
+    lane.min(u8x16::from_array([0x1f; LANE_BYTES])).simd_eq(lane)
 }
 
 #[inline(always)]
@@ -98,8 +103,8 @@ impl Escapes {
 pub(super) fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     let limit = at + SHORT_BYTES;
     while let Some(lane) = bytes.get(at..at + LANE_BYTES).and_then(<[u8]>::first_chunk) {
-        let lane = u8x16::new(*lane);
-        let marks = (is(lane, b'"') | is(lane, b'\\') | is_control(lane)).move_mask();
+        let lane = u8x16::from_array(*lane);
+        let marks = (is(lane, b'"') | is(lane, b'\\') | is_control(lane)).to_bitmask();
         if marks != 0 {
             return at + marks.trailing_zeros() as usize;
         }
@@ -201,7 +206,7 @@ pub(super) fn container_end(bytes: &[u8], mut at: usize) -> Option<usize> {
             strings ^= within;
             within = (strings >> 63).wrapping_neg();
             // Square brackets differ from curly ones in one bit.
-            let curly = |lane| lane | u8x16::new([0x20; LANE_BYTES]);
+            let curly = |lane| lane | u8x16::from_array([0x20; LANE_BYTES]);
             let mut brackets = block.mask(|lane| is(curly(lane), b'{') | is(curly(lane), b'}')) & !strings;
             while brackets != 0 {
                 let position = at + brackets.trailing_zeros() as usize;
@@ -232,9 +237,9 @@ pub fn weigh_characters(text: &[u8]) -> u64 {
     let (lanes, rest) = text.as_chunks::<LANE_BYTES>();
     let mut weight = text.len() as i64;
     for lanes in lanes.chunks(i8::MAX as usize) {
-        let mut surplus = u8x16::new([0; LANE_BYTES]);
+        let mut surplus = u8x16::from_array([0; LANE_BYTES]);
         for lane in lanes {
-            let kinds = u8x16::new(*lane) & u8x16::new([0xc0; LANE_BYTES]);
+            let kinds = u8x16::from_array(*lane) & u8x16::from_array([0xc0; LANE_BYTES]);
             // A match is -1.
             surplus = surplus - is(kinds, 0xc0) + is(kinds, 0x80);
         }

@@ -32,7 +32,7 @@ const PARTS_MAX: usize = 64;
 
 /// The index of a schema.
 pub(crate) type Id = usize;
-pub(crate) type Ids = SmallVec<[Id; 4]>;
+pub(crate) type Ids = SmallVec<Id, 4>;
 /// The schema that everything fits.
 pub(crate) const ANYTHING: Id = 0;
 
@@ -277,7 +277,7 @@ impl Graph {
     }
 
     fn gather(&self, ids: &[Id], of_either: impl Fn(&Either) -> Ids) -> Ids {
-        let (mut found, mut next) = (Ids::from_slice(&ids[..ids.len().min(PARTS_MAX)]), 0);
+        let (mut found, mut next) = (Ids::from(&ids[..ids.len().min(PARTS_MAX)]), 0);
         while let Some(node) = found.get(next).map(|id| &self[*id]) {
             next += 1;
             for id in node.bases().take(PARTS_MAX).chain(node.either().map(&of_either).unwrap_or_default()) {

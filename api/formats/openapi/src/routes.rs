@@ -271,7 +271,7 @@ fn fold(segment: &[u8]) -> Decoded {
     };
     let mut folded = Decoded::new();
     for c in text.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase) {
-        folded.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+        folded.extend(c.encode_utf8(&mut [0; 4]).as_bytes());
     }
     folded
 }

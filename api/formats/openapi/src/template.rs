@@ -9,9 +9,9 @@ const SEGMENTS_MAX: usize = 64;
 const TEMPLATE_BYTES_MAX: usize = 2048;
 
 /// A decoded segment. One of ordinary length takes no allocation.
-pub(crate) type Decoded = SmallVec<[u8; 256]>;
+pub(crate) type Decoded = SmallVec<u8, 256>;
 /// The decoded values of a path's parameters, by their names.
-pub(crate) type Captures<'t, 'p> = SmallVec<[(&'t str, Cow<'p, [u8]>); 4]>;
+pub(crate) type Captures<'t, 'p> = SmallVec<(&'t str, Cow<'p, [u8]>), 4>;
 
 pub(crate) struct Template {
     pub segments: Vec<Segment>,

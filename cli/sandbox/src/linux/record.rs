@@ -97,7 +97,7 @@ impl Record {
 
     fn write(&self, directory: &Path) -> Result<(), Error> {
         let file = directory.join(FILE);
-        let bytes = postcard::to_allocvec(self).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(self).map_err(io::Error::other)?;
         files::write(&file, &bytes, OWNER_ONLY).map_err(at(&file))
     }
 }

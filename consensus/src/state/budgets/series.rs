@@ -30,14 +30,14 @@ pub struct Series {
 /// `first_day`: that of a calendar period. `parts`: the scope, name and zone of the [`Series`], and the key.
 pub fn account_id(unit: Unit, window: u64, first_day: Option<Date>, parts: [&str; 4]) -> CounterDigest {
     let number = |day: Date| i32::from(day.year()) * 10_000 + i32::from(day.month()) * 100 + i32::from(day.day());
-    let mut text = SmallVec::<[u8; 256]>::new();
+    let mut text = SmallVec::<u8, 256>::new();
     text.push(unit as u8);
-    text.extend_from_slice(&window.to_be_bytes());
-    text.extend_from_slice(&first_day.map_or(0, number).to_be_bytes());
+    text.extend(&window.to_be_bytes());
+    text.extend(&first_day.map_or(0, number).to_be_bytes());
     // Each part with its length, so that different parts never make the same text.
     for part in parts {
-        text.extend_from_slice(&(part.len() as u32).to_be_bytes());
-        text.extend_from_slice(part.as_bytes());
+        text.extend(&(part.len() as u32).to_be_bytes());
+        text.extend(part.as_bytes());
     }
     let mut id = [0; 16];
     id.copy_from_slice(&digest::digest(&digest::SHA256, &text).as_ref()[..16]);

@@ -254,7 +254,7 @@ async fn locate(client: &Rc<Client>, message: &Message, needs_list: bool) -> Res
 async fn named(client: &Rc<Client>, listing: Listing, name: &str) -> Target {
     let may_have = |server: &&Arc<Server>| name.starts_with(&*server.prefix);
     let own_name = |server: &Server| &name[server.prefix.len()..];
-    let usable: smallvec::SmallVec<[_; 2]> =
+    let usable: smallvec::SmallVec<_, 2> =
         client.servers.all.iter().filter(may_have).filter(|server| client.may_use(server)).collect();
     let mut failed = None;
     // A name that a kept list lacks may be new.

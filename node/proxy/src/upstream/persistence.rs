@@ -67,7 +67,7 @@ struct Held {
 
 impl Held {
     fn read(request: &Request, route: &Route, affinity: &Affinity, sealer: &Sealer) -> Self {
-        let texts: SmallVec<[&[u8]; TEXTS_MAX]> = match &affinity.carrier {
+        let texts: SmallVec<&[u8], TEXTS_MAX> = match &affinity.carrier {
             Carrier::Header(name) => request.headers.get(name).into_iter().collect(),
             Carrier::Cookie(cookie) => {
                 let all = request.headers.get_all("cookie").flat_map(browser::cookies);

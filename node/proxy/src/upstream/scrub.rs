@@ -160,7 +160,7 @@ fn cut_cookies(headers: &mut Headers) {
     if !headers.get_all("cookie").flat_map(browser::cookies).any(|(name, ..)| is_own_cookie(name)) {
         return;
     }
-    let lines: SmallVec<[Vec<u8>; 2]> = headers.get_all("cookie").map(without_ours).collect();
+    let lines: SmallVec<Vec<u8>, 2> = headers.get_all("cookie").map(without_ours).collect();
     headers.remove("cookie");
     for line in lines.iter().filter(|line| !line.is_empty()) {
         headers.append_with(&header::COOKIE, |value| value.extend_from_slice(line.trim_ascii_start()));
@@ -169,7 +169,7 @@ fn cut_cookies(headers: &mut Headers) {
 
 fn without_ours(line: &[u8]) -> Vec<u8> {
     let kept = browser::cookies(line).filter(|(name, _, pair)| !is_own_cookie(name) && !pair.trim_ascii().is_empty());
-    kept.map(|(.., pair)| pair).collect::<SmallVec<[&[u8]; 16]>>().join(&b';')
+    kept.map(|(.., pair)| pair).collect::<SmallVec<&[u8], 16>>().join(&b';')
 }
 
 #[cfg(test)]

@@ -44,8 +44,10 @@ impl Iterator for Positions<'_> {
 #[inline(always)]
 fn mask(wanted: u8, block: &[u8; BLOCK_BYTES]) -> u64 {
     let lanes = block.as_chunks::<LANE_BYTES>().0;
-    let wanted = u8x16::new([wanted; LANE_BYTES]);
-    let of = |lane: usize| u64::from(u8x16::new(lanes[lane]).cmp_eq(wanted).move_mask() as u16) << (LANE_BYTES * lane);
+    let wanted = u8x16::from_array([wanted; LANE_BYTES]);
+    let of = |lane: usize| {
+        u64::from(u8x16::from_array(lanes[lane]).simd_eq(wanted).to_bitmask() as u16) << (LANE_BYTES * lane)
+    };
     of(0) | of(1) | of(2) | of(3)
 }
 

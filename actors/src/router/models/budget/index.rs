@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Each list is ordered by name, so that all nodes name the same Budget in a refusal.
-type Lists = OrdMap<Arc<str>, SmallVec<[Arc<CompiledBudget>; 1]>>;
+type Lists = OrdMap<Arc<str>, SmallVec<Arc<CompiledBudget>, 1>>;
 
 /// Which limits of a Budget are meant. A Group's Budget is always selected in two portions, because a team replaces only one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -21,21 +21,21 @@ pub(super) fn printable_end(bytes: &[u8], at: usize) -> usize {
 pub(super) fn name_end(bytes: &[u8], at: usize) -> usize {
     run_end(bytes, at, |block| {
         let letters = within(block | u8x16::splat(0x20), b'a', b'z');
-        letters | within(block, b'0', b'9') | block.cmp_eq(u8x16::splat(b'-'))
+        letters | within(block, b'0', b'9') | block.simd_eq(u8x16::splat(b'-'))
     })
 }
 
 #[inline(always)]
 fn within(block: u8x16, first: u8, last: u8) -> u8x16 {
     let offset = block - u8x16::splat(first);
-    offset.min(u8x16::splat(last - first)).cmp_eq(offset)
+    offset.min(u8x16::splat(last - first)).simd_eq(offset)
 }
 
 /// The first position from `at` on that fails `test`, or the end. `at` isn't beyond the end, and zero fails the test.
 #[inline(always)]
 fn run_end(bytes: &[u8], mut at: usize, test: impl Fn(u8x16) -> u8x16) -> usize {
     // Bit `n` stands for byte `n`.
-    let passed = |block: &[u8; BLOCK_BYTES]| test(u8x16::new(*block)).move_mask();
+    let passed = |block: &[u8; BLOCK_BYTES]| test(u8x16::from_array(*block)).to_bitmask();
     let Some(last) = bytes.last_chunk() else { return at + passed(&padded(&bytes[at..])).trailing_ones() as usize };
     let last_at = bytes.len() - BLOCK_BYTES;
 

@@ -56,7 +56,7 @@ pub(super) struct Fields<'c, 'g, 't> {
     checker: &'c mut Checker<'g>,
     /// Whether spaces around an element mean nothing, as in a header.
     is_trimmed: bool,
-    pub items: SmallVec<[Item<'t>; 2]>,
+    pub items: SmallVec<Item<'t>, 2>,
 }
 
 impl<'c, 'g, 't> Fields<'c, 'g, 't> {

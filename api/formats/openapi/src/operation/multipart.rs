@@ -311,7 +311,7 @@ fn content_of(graph: &Graph, form: Id, head: &PartHead) -> Content {
 
 /// What the form's schema says of a field such as `note` or `pages[0][scan]`.
 fn schemas_of(graph: &Graph, form: Id, mut keys: &str) -> Ids {
-    let mut schemas = Ids::from_slice(&[form]);
+    let mut schemas = Ids::from([form]);
     for _ in 0..=KEYS_MAX {
         if keys.is_empty() || schemas.is_empty() {
             break;

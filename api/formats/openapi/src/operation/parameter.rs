@@ -84,9 +84,9 @@ pub(crate) struct Parameter {
 }
 
 /// Decoded names with their escaped values.
-type Pairs<'a> = SmallVec<[(Cow<'a, str>, &'a str); 8]>;
+type Pairs<'a> = SmallVec<(Cow<'a, str>, &'a str), 8>;
 /// Decoded texts, each with the keys that lead to it within the parameter.
-type Texts<'r> = SmallVec<[(&'r str, Cow<'r, str>); 2]>;
+type Texts<'r> = SmallVec<(&'r str, Cow<'r, str>), 2>;
 
 /// A head, split once for all parameters.
 pub(super) struct Request<'r, 'a> {
@@ -267,7 +267,7 @@ impl Parameter {
                 return Ok(Some(look(checker, Json(&[Item::Map { len: 0, span: 1 }]))));
             }
         }
-        let mut fields: SmallVec<[Field<'_>; 2]> = texts.iter().map(|(keys, text)| Field { keys, text }).collect();
+        let mut fields: SmallVec<Field<'_>, 2> = texts.iter().map(|(keys, text)| Field { keys, text }).collect();
         match (self.style, &fields[..]) {
             (_, []) => return Ok(None),
             (Style::Json, [field]) => {
@@ -383,7 +383,7 @@ impl Parameter {
     }
 
     /// `a;name=b`, or `key=a;other=b`.
-    fn matrix<'t>(&self, text: &'t str, is_object: bool) -> Result<SmallVec<[Field<'t>; 2]>, Flaw> {
+    fn matrix<'t>(&self, text: &'t str, is_object: bool) -> Result<SmallVec<Field<'t>, 2>, Flaw> {
         if is_object {
             return self.members(text, ';');
         }
@@ -393,7 +393,7 @@ impl Parameter {
     }
 
     /// `key,a,other,b`, or exploded `key=a,other=b`.
-    fn members<'t>(&self, text: &'t str, between: char) -> Result<SmallVec<[Field<'t>; 2]>, Flaw> {
+    fn members<'t>(&self, text: &'t str, between: char) -> Result<SmallVec<Field<'t>, 2>, Flaw> {
         let (mut pieces, mut fields) = (text.split(between).filter(|_| !text.is_empty()), SmallVec::new());
         while let Some(piece) = pieces.next() {
             let member = if self.is_exploded { piece.split_once('=') } else { pieces.next().map(|text| (piece, text)) };

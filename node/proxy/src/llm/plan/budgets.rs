@@ -32,9 +32,9 @@ pub(in crate::llm) type AccountsMemo = Memo<Terms, Option<Charged>>;
 #[derive(PartialEq)]
 pub(in crate::llm) struct Terms {
     /// The address of each target, and its name of the model.
-    targets: SmallVec<[(usize, Arc<str>); 2]>,
+    targets: SmallVec<(usize, Arc<str>), 2>,
     /// They decide which Group pays, and change without a new Session.
-    group_sizes: SmallVec<[usize; 4]>,
+    group_sizes: SmallVec<usize, 4>,
 }
 
 /// Who pays for a call, and which of its tasks' and Budgets' limits count it.

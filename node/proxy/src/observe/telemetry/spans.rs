@@ -198,10 +198,10 @@ fn server_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>) {
 fn client_attributes(out: &mut Attributes<'_>, finished: &Finished<'_>, upstream: &Upstream, earlier_attempts: i64) {
     method_attributes(out, finished, finished.upstream_method());
     address(out, upstream);
-    let mut url = SmallVec::<[u8; 256]>::new();
-    url.extend_from_slice(if upstream.scheme == Scheme::Https { b"https://" } else { b"http://" });
-    url.extend_from_slice(upstream.authority.as_bytes());
-    url.extend_from_slice(forward::upstream_path(finished.exchange).as_bytes());
+    let mut url = SmallVec::<u8, 256>::new();
+    url.extend_from_slice_copy(if upstream.scheme == Scheme::Https { b"https://" } else { b"http://" });
+    url.extend_from_slice_copy(upstream.authority.as_bytes());
+    url.extend_from_slice_copy(forward::upstream_path(finished.exchange).as_bytes());
     out.utf8(semconv::URL_FULL, &url);
     if earlier_attempts > 0 {
         out.number(semconv::HTTP_REQUEST_RESEND_COUNT, earlier_attempts);

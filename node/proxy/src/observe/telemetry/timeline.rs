@@ -24,7 +24,7 @@ pub(super) struct Times {
     pub is_traced: bool,
     pub responded: Cell<Option<Duration>>,
     /// In the order of their starts. The limits on plugins and retries bound them.
-    pub steps: RefCell<SmallVec<[Step; 2]>>,
+    pub steps: RefCell<SmallVec<Step, 2>>,
     /// The bytes that were read of the request's body.
     pub received_bytes: Option<Rc<Cell<u64>>>,
 }

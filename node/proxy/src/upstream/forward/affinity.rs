@@ -26,7 +26,7 @@ impl Forwarder {
             true => (f64::from(self.loads.at(one.id(), now)), f64::from(one.share.weight)),
             false => (0.0, 0.0),
         };
-        let all: SmallVec<[_; 8]> = destinations.iter().map(|one| (*one, measure(one))).collect();
+        let all: SmallVec<_, 8> = destinations.iter().map(|one| (*one, measure(one))).collect();
         let (total, weights) =
             all.iter().fold((0.0, 0.0), |sums, (_, (load, weight))| (sums.0 + load, sums.1 + weight));
         let is_shared = loads::is_shared(prefix);

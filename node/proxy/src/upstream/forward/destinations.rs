@@ -29,7 +29,7 @@ pub(super) struct Destination<'a> {
     pub(super) standing: Standing,
 }
 
-pub(super) type Destinations<'a> = SmallVec<[Destination<'a>; 4]>;
+pub(super) type Destinations<'a> = SmallVec<Destination<'a>, 4>;
 
 impl<'a> Destination<'a> {
     pub(super) fn new(upstream: &'a Arc<Upstream>, pod: Option<&'a Pod>, share: &'a Share) -> Self {
