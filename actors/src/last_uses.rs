@@ -173,7 +173,7 @@ impl LastUses {
 
     fn count(&self, right: Right, change: isize) {
         let add =
-            |count: &AtomicUsize| count.fetch_update(Relaxed, Relaxed, |count| count.checked_add_signed(change)).ok();
+            |count: &AtomicUsize| count.try_update(Relaxed, Relaxed, |count| count.checked_add_signed(change)).ok();
         add(&self.counts[usize::from(right.team != 0)]);
         if right.team != 0 {
             let teams = self.count_by_team.pin();

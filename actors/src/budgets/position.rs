@@ -167,7 +167,7 @@ impl Position {
         let purse = &self.purse;
         let floor = -allowance.checked_sub(self.declaring)?.cast_signed();
         let less = |spare: i64| Some(spare - amount.cast_signed()).filter(|left| *left >= floor);
-        purse.spare.fetch_update(SeqCst, SeqCst, less).ok()?;
+        purse.spare.try_update(SeqCst, SeqCst, less).ok()?;
 
         let standing = self.standing(moment);
         let elsewhere = standing.free + standing.idle - i128::from(self.declaring);
@@ -413,7 +413,7 @@ impl Position {
         let trimmed = |spare: i64| spare.clamp(0, kept_max);
         // Running low is no news until the answer is there.
         purse.spare_min.store(0, SeqCst);
-        let (Ok(before) | Err(before)) = purse.spare.fetch_update(SeqCst, SeqCst, |spare| Some(trimmed(spare)));
+        let (Ok(before) | Err(before)) = purse.spare.try_update(SeqCst, SeqCst, |spare| Some(trimmed(spare)));
         self.declaring = before.min(0).unsigned_abs();
         // Debt is added to the share here, and leaves it with what was used.
         self.held = self.held.saturating_add_signed(trimmed(before) - before).saturating_sub(settled.total);

@@ -87,7 +87,7 @@ impl Purse {
         if self.valid_until.load(Relaxed) == 0 {
             return None;
         }
-        let left = self.spare.fetch_update(SeqCst, SeqCst, less).ok()? - signed;
+        let left = self.spare.try_update(SeqCst, SeqCst, less).ok()? - signed;
         // The clock is read last, as a thread may pause anywhere.
         let (valid_until, now) = (self.valid_until.load(SeqCst), clock());
         if now >= valid_until {

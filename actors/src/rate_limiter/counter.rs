@@ -57,7 +57,7 @@ impl LocalLease {
     /// Returns the tokens as they were, unless `change` leaves them alone.
     #[inline]
     fn update(&self, change: impl Fn(Tokens) -> Option<Tokens>) -> Option<Tokens> {
-        let before = self.tokens.fetch_update(SeqCst, SeqCst, |word| change(Tokens::unpack(word)).map(Tokens::pack));
+        let before = self.tokens.try_update(SeqCst, SeqCst, |word| change(Tokens::unpack(word)).map(Tokens::pack));
         before.ok().map(Tokens::unpack)
     }
 

@@ -39,7 +39,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
     let sent: Vec<_> = (0..STARTS).map(sent).collect();
     let (mut newest, mut highest, mut seen) = (0, 0, HashSet::new());
-    for step in rest.chunks_exact(3) {
+    for step in rest.as_chunks::<3>().0 {
         let (start, at) = (usize::from(step[0]) % STARTS, usize::from(step[1]) % DATAGRAMS);
         let (datagram, counter) = (&sent[start][at], at as u64 + 1);
         if step[2] != 0 {

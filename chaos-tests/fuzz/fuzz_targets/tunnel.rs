@@ -67,7 +67,7 @@ async fn run(bytes: &[u8]) {
     let (mut running, mut cx, mut seen) = (pin!(tunnel.run()), Context::from_waker(Waker::noop()), (0, 0));
     let mut stream = None;
     tunnel.receive_packets(bytes);
-    for step in bytes.chunks_exact(16) {
+    for step in bytes.as_chunks::<16>().0 {
         stream = host.0.lock().expect("nothing has panicked").take().or(stream);
         match (step[0] % 10, stream.as_mut().map(Pin::new)) {
             (0, Some(_)) => stream = None,

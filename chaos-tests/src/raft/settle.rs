@@ -46,7 +46,7 @@ async fn all_is_well(world: &Shared) -> Result<(), String> {
     let nodes: Vec<_> = {
         let world = world.lock();
         let running = |(number, node): (usize, &super::Node)| {
-            Some((number, node.machine.clone()?, node.replica.clone()?)).filter(|_| !node.is_gone)
+            (!node.is_gone).then_some((number, node.machine.clone()?, node.replica.clone()?))
         };
         world.nodes.iter().enumerate().filter_map(running).collect()
     };

@@ -370,7 +370,7 @@ impl World {
 
     /// Lets visitors in and locks them out, each once: a call that comes late changes nothing then.
     async fn revoke(self, mut random: Random, tokens: watch::Sender<String>) {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let Ok(token) = self.visitor(&mut random, number).await else {
                 sleep(Duration::from_millis(200)).await;
                 continue;

@@ -187,7 +187,7 @@ async fn supervise(mut connection: UnixStream, signals: SignalRelay) -> io::Resu
         // It has said why, and its exit code follows.
         return std::future::pending().await;
     }
-    Ok(signals.pass_to(process.cast_unsigned()).await)
+    signals.pass_to(process.cast_unsigned()).await
 }
 
 /// An interactive shell inside takes the terminal, and can't return it to a process group that it doesn't see.

@@ -86,7 +86,7 @@ async fn alone(cluster: &mut Cluster, object: &Object, options: &Options) -> any
         };
     }
     // Those methods have no dry run.
-    let created = match Some(object).filter(|_| !options.dry_run.is_set()) {
+    let created = match (!options.dry_run.is_set()).then_some(object) {
         Some(Object::User(user)) => call!(create_user, user),
         Some(Object::Group(group)) => call!(create_group, group),
         Some(Object::Namespace(namespace)) => call!(create_namespace, namespace),

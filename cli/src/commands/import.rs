@@ -49,7 +49,7 @@ impl Arguments {
     /// The table of keys, if it imports one.
     pub fn keys(&self) -> Option<&migrate::keys::Arguments> {
         let Source::Keys(keys) = &self.source else { return None };
-        Some(keys.as_ref()).filter(|_| !self.team)
+        (!self.team).then_some(keys.as_ref())
     }
 
     /// Whether it changes the cluster, and doesn't only print.

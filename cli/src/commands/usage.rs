@@ -237,7 +237,7 @@ pub(super) async fn pages(
 /// The name of a target's model on a bill. Where that is no longer known, it is the name that was asked for, without a prefix.
 pub(super) fn billed_name(target: &UsageTarget) -> &str {
     // Azure gets the name of a deployment, and bills its model.
-    let base = Some(target.base_model.as_str()).filter(|_| target.provider_type == "azure");
+    let base = (target.provider_type == "azure").then_some(target.base_model.as_str());
     let unprefixed = target.model.strip_prefix(&target.provider).and_then(|rest| rest.strip_prefix('/'));
     let names = [base, Some(target.upstream_model.as_str()), unprefixed];
     names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or(&target.model)

@@ -446,9 +446,8 @@ pub fn read_ask_vote(bytes: &[u8], own: Vote) -> Result<VoteRequest<TypeConfig>,
     request.leadership_transfer_from = match message.transfer_from {
         Some(from) => Some(vote(Some(from))?),
         // A successor campaigns in the term after that of the leader that has handed over.
-        None => Some(own).filter(|_| {
-            message.leadership_transfer && own.leader_id.term.checked_add(1) == Some(candidate.leader_id.term)
-        }),
+        None => (message.leadership_transfer && own.leader_id.term.checked_add(1) == Some(candidate.leader_id.term))
+            .then_some(own),
     };
     Ok(request)
 }

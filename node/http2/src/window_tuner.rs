@@ -109,7 +109,7 @@ impl WindowTuner {
         let more = (connection - self.connection) as usize;
         let take =
             |grown: usize| (more <= memory::WINDOWS.bytes().saturating_sub(grown) / PART).then_some(grown + more);
-        GROWN_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        GROWN_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         let growth = (stream - self.stream, connection - self.connection);
         (self.stream, self.connection) = (stream, connection);
         Some(growth)

@@ -346,7 +346,7 @@ impl Server {
 
     async fn ask(&self, client: &Client<'_>, grant: Grant<'_>, is_basic: bool) -> Result<Issued, ProviderError> {
         let endpoint = parse(&self.token)?;
-        let resource = Some(("resource", self.resource.as_str())).filter(|_| !self.resource.is_empty());
+        let resource = (!self.resource.is_empty()).then_some(("resource", self.resource.as_str()));
         let document = client.tokens(&endpoint, grant, resource, (is_basic, TIMEOUT)).await?;
         Issued::read(&Value::Object(document)).map_err(|fault| ProviderError::malformed(&endpoint, fault))
     }

@@ -161,7 +161,7 @@ impl Pool {
     /// Adds to a holding. Returns whether there is room within the owner's share.
     pub fn grow(&self, holding: &mut Holding, owner: Owner, more: usize, max: usize) -> bool {
         let fits = |used: usize| used.checked_add(more).filter(|used| *used <= max);
-        let Ok(before) = self.used.fetch_update(Relaxed, Relaxed, fits) else { return false };
+        let Ok(before) = self.used.try_update(Relaxed, Relaxed, fits) else { return false };
         let reserved = (before + more).saturating_sub(unreserved(max)).min(more);
         if reserved > 0 && !self.debit(owner, reserved, max) {
             self.used.fetch_sub(more, Relaxed);

@@ -27,7 +27,7 @@ async fn cluster_ip(pods: watch::Receiver<Vec<SocketAddr>>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
-        for turn in 0_usize.. {
+        for turn in 0..usize::MAX {
             let (mut caller, _) = listener.accept().await.unwrap();
             let present = pods.borrow().clone();
             let mut pod = TcpStream::connect(present[turn % present.len()]).await.unwrap();

@@ -39,13 +39,13 @@ impl RetryBudget {
     /// Takes a retry, if there is one.
     pub fn spend(&self, caller: u64, now: u64) -> bool {
         let account = self.account(caller, now);
-        if account.savings.fetch_update(Relaxed, Relaxed, |savings| savings.checked_sub(100)).is_ok() {
+        if account.savings.try_update(Relaxed, Relaxed, |savings| savings.checked_sub(100)).is_ok() {
             return true;
         }
         let has_drawn = now < account.drawn_at.load(Relaxed) + 1000;
         let limit = now + if has_drawn { ALLOWANCE_SAVED_MS / 2 } else { ALLOWANCE_SAVED_MS };
         let draw = |until: u64| Some(until.max(now) + ALLOWANCE_EVERY_MS).filter(|until| *until <= limit);
-        let is_granted = self.spent_until.fetch_update(Relaxed, Relaxed, draw).is_ok();
+        let is_granted = self.spent_until.try_update(Relaxed, Relaxed, draw).is_ok();
         if is_granted {
             account.drawn_at.store(now, Relaxed);
         }
@@ -56,7 +56,7 @@ impl RetryBudget {
         let (account, period) = (&self.accounts[caller as usize % ACCOUNTS], now / HALF_LIFE_MS);
         if account.period.load(Relaxed) < period {
             let halvings = period.saturating_sub(account.period.fetch_max(period, Relaxed)).min(63);
-            account.savings.fetch_update(Relaxed, Relaxed, |savings| Some(savings >> halvings)).ok();
+            account.savings.try_update(Relaxed, Relaxed, |savings| Some(savings >> halvings)).ok();
         }
         account
     }

@@ -88,7 +88,7 @@ impl Reservation {
         let headroom = HEADROOM_GAUGE.get().map_or(usize::MAX, |measure| measure());
         let add =
             |reserved: usize| reserved.checked_add(bytes).filter(|sum| *sum <= headroom.saturating_sub(left_bytes));
-        let taken = RESERVED_BYTES.fetch_update(Relaxed, Relaxed, add);
+        let taken = RESERVED_BYTES.try_update(Relaxed, Relaxed, add);
         taken.map(|_| Self(bytes)).map_err(|reserved| headroom.saturating_sub(reserved))
     }
 

@@ -72,7 +72,7 @@ pub fn wrap<'s>(signatures: impl IntoIterator<Item = &'s Signature<'s>>) -> Vec<
     for signature in signatures {
         let letter = signature.signer as u8;
         lines.push(if signature.is_redacted { letter.to_ascii_uppercase() } else { letter });
-        lines.extend(unescape(&signature.data).into_iter().filter(|byte| *byte != b'\n').chain([b'\n']));
+        lines.extend(unescape(&signature.data).into_iter().filter(|byte| *byte != b'\n').chain(*b"\n"));
     }
     lines.extend(crc32fast::hash(&lines).to_be_bytes());
     [MARKER.as_bytes(), BASE64_URL_SAFE_NO_PAD.encode(lines).as_bytes()].concat()

@@ -23,7 +23,7 @@ impl SignalRelay {
 
     /// Passes them on. Drop the future when the child has been waited for: its ID may then be another program's.
     pub async fn pass_to(mut self, child: u32) -> Infallible {
-        let Some(child) = i32::try_from(child).ok().and_then(Pid::from_raw) else { return future::pending().await };
+        let Some(child) = i32::try_from(child).ok().and_then(Pid::from_raw) else { future::pending::<!>().await };
         // Only now, so that the child has inherited it as ignored under `nohup`.
         self.0.extend(catch(Signal::HUP).ok());
         loop {

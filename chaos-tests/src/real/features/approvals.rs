@@ -35,7 +35,7 @@ const HANGS_UP_EVERY: usize = 8;
 
 /// `approver` is the token of a person in the Group `finance`.
 pub async fn run(features: Arc<Features>, approver: String, mut random: Random) {
-    for agent in FIRST_AGENT.. {
+    for agent in FIRST_AGENT..u64::MAX {
         let Ok(token) = features.world.visitor(&mut random, agent).await else {
             sleep(Duration::from_millis(200)).await;
             continue;

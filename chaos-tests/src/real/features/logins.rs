@@ -94,7 +94,7 @@ impl Browser {
 
 pub async fn run(features: Arc<Features>, mut random: Random) {
     let (mut callbacks, mut browsers) = (VecDeque::new(), Vec::new());
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let mut browser = Browser { number, cookies: BTreeMap::new(), claims: Vec::new() };
         // Under a fault, any step may fail.
         log_in(&features, &mut random, &mut browser, &mut callbacks).await.ok();

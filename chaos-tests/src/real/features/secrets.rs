@@ -22,7 +22,7 @@ pub const DEEDS: [&str; 3] = [TOKEN, VALUE, REPLACED];
 pub async fn run(features: Arc<Features>, mut random: Random) {
     // Sites, each with the claim of its Secret. After a change that may still come, a site is left alone.
     let mut sites = Vec::new();
-    for number in 2.. {
+    for number in 2..u64::MAX {
         add_token(&features, &mut random, number).await.ok();
         let claim = add_site(&features, features.world.any(&mut random), number).await;
         sites.extend(claim.ok().map(|claim| (number, claim)));

@@ -40,7 +40,7 @@ struct Owner {
 
 pub async fn run(features: Arc<Features>, mut random: Random) {
     let (world, mut former) = (&features.world, Vec::<Owner>::new());
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let Ok(owner) = found(&features, world.any(&mut random), number).await else {
             sleep(AGAIN_AFTER).await;
             continue;

@@ -94,7 +94,7 @@ impl Callers {
 
     /// Keeps creating Groups at a node.
     pub async fn keep_changing(self, node: usize) {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             let attempt = self.attempt(&self.create_group(node, &format!("at-{node}-{number}")).await);
             let pause = if attempt.error.is_some() { RETRY_AFTER } else { CHANGE_EVERY };
             self.run.lock().nodes[node].changes.push(attempt);
@@ -180,7 +180,7 @@ impl Callers {
         let configs = core.list_config(ListConfigOptions::default()).await?.into_inner().items;
         let mut resources: BTreeSet<_> = configs.into_iter().map(|config| name("Config", config.metadata)).collect();
 
-        for page in 0.. {
+        for page in 0..u32::MAX {
             let common = CommonListOptions { page, items_per_page: ITEMS_PER_PAGE, ..CommonListOptions::default() };
             let options = ListGroupOptions { common: Some(common), ..ListGroupOptions::default() };
             let list = core.list_group(options).await?.into_inner();

@@ -127,7 +127,7 @@ impl Moment {
                 if scope::reaches(&session.scopes, &route.reference.name, None) {
                     uses.push(Use {
                         route,
-                        session: Some(session).filter(|_| route.access == Access::Session),
+                        session: (route.access == Access::Session).then_some(session),
                         key,
                         model: "",
                         price_min: 0,

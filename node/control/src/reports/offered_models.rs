@@ -123,7 +123,7 @@ pub(crate) fn examples(route: &Route, session: &SessionEntry, unix_nanos: i64) -
         current.filter_map(move |own| target.asked_for(model, &own))
     });
 
-    let session = Some(session).filter(|_| route.access == Access::Session);
+    let session = (route.access == Access::Session).then_some(session);
     let context = context_of(route, session, None, unix_nanos);
     let may_call = |name: &String| {
         let model = Value::string(name);

@@ -40,10 +40,10 @@ impl Random {
                 1 => [b"<", &legal[..], b">"].concat(),
                 // These differ only in the middle, which the encoder's hash doesn't read.
                 2 => format!("12345678{}12345678", self.below(4)).into(),
-                3 => [b'<']
+                3 => (*b"<")
                     .into_iter()
                     .chain((0..self.below(300)).map(|_| legal[self.below(legal.len())]))
-                    .chain([b'>'])
+                    .chain(*b">")
                     .collect(),
                 _ => vec![b'a' + self.below(3) as u8; [1, 94, 127, 128][self.below(4)]],
             };

@@ -55,7 +55,7 @@ pub(super) async fn respond(cx: ModelContext<'_>, exchange: &mut Exchange) -> Re
         list.models.iter().filter_map(move |(own, entry)| {
             let name = target.asked_for(model, own)?;
             // The provider's own entry says more, but only callers of its protocol can read it.
-            let entry = Some(entry).filter(|_| target.api.protocol == protocol && name == *own);
+            let entry = (target.api.protocol == protocol && name == *own).then_some(entry);
             Some((name, *model, entry))
         })
     });
@@ -149,7 +149,7 @@ async fn fetch(
             request.headers.append("anthropic-version", &HeaderValue::from_static("2023-06-01"));
         }
         let response = proxy.forwarder.call(cause, route, &target.config, routes, request).await.ok()?;
-        let body = Some(response.body).filter(|_| response.status.is_success())?.collect(LIST_BYTES_MAX).await.ok()?;
+        let body = response.status.is_success().then_some(response.body)?.collect(LIST_BYTES_MAX).await.ok()?;
         let entries = list::read(target.api.protocol, &body).take(LIST_MODELS_MAX);
         Some(entries.filter_map(|(name, entry)| Some((name, serde_json::from_slice(entry.raw()).ok()?))).collect())
     };

@@ -125,7 +125,7 @@ pub(super) async fn legacy(client: Rc<Client>) -> Result<Done, Rejection> {
         if origin == [Origin::Call as u8][..] {
             return resume_call(&client, server, &link, &id).await;
         }
-        resumed = Some((&server.name, id)).filter(|_| client.known_link(server) == Some(link));
+        resumed = (client.known_link(server) == Some(link)).then_some((&server.name, id));
     }
     let resumed = RefCell::new(resumed);
     let feed = |client: &Rc<Client>, server: &Arc<Server>| Feed {

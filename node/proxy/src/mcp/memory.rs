@@ -257,7 +257,7 @@ impl<T: Clone> Shelf<T> {
         let (guard, second) = (self.slots.guard(), self.begun.elapsed().as_secs());
         if self
             .swept_second
-            .fetch_update(Relaxed, Relaxed, |swept| (second >= swept + SWEEP_SECONDS).then_some(second))
+            .try_update(Relaxed, Relaxed, |swept| (second >= swept + SWEEP_SECONDS).then_some(second))
             .is_ok()
         {
             let now = Instant::now();

@@ -127,7 +127,7 @@ impl Visitor<'_> {
     /// Bedrock's API has no list. These are the written names that policies could allow.
     fn written_models(&self) -> (Vec<String>, Option<Arc<EffectiveConfig>>) {
         let route = &*self.route;
-        let session = Some(&*self.caller.session).filter(|_| route.access == Access::Session);
+        let session = (route.access == Access::Session).then_some(&*self.caller.session);
         let context = context_of(route, session, None, Now::read().unix_nanos);
         let config = configure::choose(route, &context, &self.proxy.generated_configs).ok().flatten();
         let is_allowed = |name: &String| {

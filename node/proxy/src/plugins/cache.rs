@@ -128,5 +128,5 @@ async fn send(cx: RouteContext<'_>, exchange: &mut Exchange, rank: u16) -> Resul
     }
     let selected = select(exchange, late)?;
     let response = pipeline::serve(cx, exchange, &config, (late, selected)).await?;
-    Ok(Some(response).filter(|_| !exchange.outcome.is_from_plugin))
+    Ok((!exchange.outcome.is_from_plugin).then_some(response))
 }

@@ -45,7 +45,7 @@ impl Balancer {
         let noted = used.clone();
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
-            for turn in 0.. {
+            for turn in 0..usize::MAX {
                 let (mut stream, mut known, noted) = (listener.accept().await.unwrap().0, known.clone(), noted.clone());
                 connections.spawn(async move {
                     let targets = known.wait_for(Option::is_some).await.ok()?.clone()?;

@@ -89,12 +89,12 @@ impl Coverage {
     pub fn gaps(mut self, days: &RangeInclusive<Date>, usage: &Usage, is_from_gateway: bool) -> BTreeMap<Date, String> {
         let short = self.short.filter(|_| !is_from_gateway);
         if let Some(short) = short {
-            let late_start = Some(short.start.date()).filter(|_| short.start.time() != Time::midnight());
+            let late_start = (short.start.time() != Time::midnight()).then_some(short.start.date());
             self.leave_out(late_start.into_iter(), "the files begin in the middle of that day");
 
             // A row of a whole day is written before the day is over.
             let has_whole_month = short.end.day() == 1 && short.end.time() == Time::midnight();
-            let early_end = Some(short.last_day()).filter(|_| !has_whole_month);
+            let early_end = (!has_whole_month).then_some(short.last_day());
             self.leave_out(early_end.into_iter(), "the files end with that day, so they may lack a part of it");
         }
 

@@ -93,7 +93,7 @@ fn hash(key: &str) -> u32 {
 
 /// What the keys of a provider's entries may have before a slash.
 pub(super) fn prefixes(provider: &Provider) -> impl Iterator<Item = &str> {
-    let own = Some(&provider.name).filter(|_| provider.tables.is_empty());
+    let own = provider.tables.is_empty().then_some(&provider.name);
     provider.tables.iter().chain(own).map(|table| table.trim_end_matches('*'))
 }
 

@@ -63,7 +63,7 @@ impl Bill<'_> {
     /// The price with stand-ins for what it lacks, and their names; `None` if it lacks nothing.
     pub(super) fn filled(&self, price: &Price) -> Option<(Price, Vec<&'static str>)> {
         let (names, rates): (Vec<_>, Vec<_>) = self.stand_ins(price).into_iter().unzip();
-        let current = Some(price.at(self.unix)).filter(|_| !names.is_empty())?;
+        let current = (!names.is_empty()).then_some(price.at(self.unix))?;
         let filled = Price { rates: [&current.rates[..], &rates].concat(), periods: Vec::new(), ..current.clone() };
         Some((Price { basis: price.basis, ..filled }, names))
     }

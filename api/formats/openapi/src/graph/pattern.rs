@@ -55,8 +55,7 @@ impl Patterns {
 }
 
 fn compile(source: &str) -> Option<Pattern> {
-    let translated =
-        jsonschema_regex::to_rust_regex(Some(source).filter(|_| source.len() <= SOURCE_BYTES_MAX)?).ok()?;
+    let translated = jsonschema_regex::to_rust_regex((source.len() <= SOURCE_BYTES_MAX).then_some(source)?).ok()?;
     let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX)).hybrid_cache_capacity(CACHE_BYTES_MAX);
     let regex = Regex::builder().configure(config).build(&translated).ok()?;
     Some(Pattern { source: source.to_owned(), weight: 1 + regex.memory_usage() / 1024, regex })

@@ -275,7 +275,7 @@ impl Directory {
         let is_last = part.is_none() && rest.is_empty();
         let writes_keys = before.is_none() || is_last && (is_renamed || edit.is_deletion);
         if writes_keys {
-            self.write_keys(plan, id, before.as_ref(), Some(&group).filter(|_| !edit.is_deletion));
+            self.write_keys(plan, id, before.as_ref(), (!edit.is_deletion).then_some(&group));
         }
         if writes_keys || written > 0 {
             take_turns(&self.inner, plan, [id].into_iter().chain(is_renamed.then_some(group.display_name.as_str())));

@@ -167,7 +167,7 @@ fn streamed(mut file: impl Read) -> impl Iterator<Item = (String, Vec<u8>)> {
             found.extend(model_of(&member).map(|key| (key, member.value.raw().to_vec())));
             end = start + member.span.end;
         }
-        buffer.splice(..end, [b'{']);
+        buffer.splice(..end, *b"{");
         Some(found)
     });
     parts.flatten()
