@@ -199,6 +199,9 @@ prometheusRule:
   enabled: false
   # PromQL matchers for this release's series, such as job="gateway". Default: those that serviceMonitor scrapes.
   selector: ""
+  # The address of the built manual, such as https://docs.example.com/octelium. With it, each alert's runbook_url links to its remedy.
+  # Without it, the annotation `runbook` names the page.
+  manualUrl: ""
   labels: {}
 
 rbac:

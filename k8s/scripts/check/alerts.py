@@ -6,12 +6,13 @@ import tempfile
 import textwrap
 from pathlib import Path
 
-from ..common import CHART, REPOSITORY, expect, run
+from ..common import CHART, REPOSITORY, expect, expect_refusal, run
 from .alert_cases import CASES, PLANNED_WORK, Series
 from .rendering import NO_CRDS, template
 
 RULES = CHART / "files/alerts.yaml"
 PROMTOOL = REPOSITORY / "target/tools/telemetry/prometheus/usr/bin/promtool"
+MANUAL = "https://docs.example.com/octelium"
 OWN = 'namespace="octelium", job="gateway-nodes"'
 
 
@@ -59,14 +60,48 @@ def each_alert_fires_for_its_cause_and_none_for_planned_work() -> None:
         promtool(rules_that_read(case.firing | case.quiet), tests)
 
 
+def rendered_rules(**values: str) -> str:
+    settings = json.dumps({"enabled": True} | values)
+    text = template(NO_CRDS, f"--set-json=prometheusRule={settings}", "--show-only=templates/prometheusrule.yaml")
+    return textwrap.dedent(text.partition("\nspec:\n")[2])
+
+
 def a_release_alerts_only_on_its_own_nodes() -> None:
     expect("PrometheusRule" not in template(NO_CRDS), "the chart needs the Prometheus Operator by default")
     faults = {selector: values for case in CASES.values() for selector, values in case.firing.items()}
     for selector, own, other in [("", OWN, OWN.replace('"octelium"', '"other"')), ('job="a"', 'job="a"', OWN)]:
-        values = json.dumps({"enabled": True, "selector": selector})
-        text = template(NO_CRDS, f"--set-json=prometheusRule={values}", "--show-only=templates/prometheusrule.yaml")
-        rules = textwrap.dedent(text.partition("\nspec:\n")[2])
+        rules = rendered_rules(selector=selector)
         promtool(rules, [unit_test("own nodes", faults, own, list(CASES)), unit_test("other nodes", faults, other, [])])
 
 
-CHECKS = [each_alert_fires_for_its_cause_and_none_for_planned_work, a_release_alerts_only_on_its_own_nodes]
+def each_alert_leads_to_its_remedy() -> None:
+    """docs/check finds out whether the manual has these places."""
+    rules = RULES.read_text()
+    places = re.findall(r'^ +runbook: "(.+)"$', rules, re.MULTILINE)
+    expect(len(places) == len(CASES), 'each alert needs the annotation `runbook: "PAGE.html#ANCHOR"`')
+
+    plain = rendered_rules()
+    expect(plain.count("runbook:") == len(places) and "runbook_url" not in plain, "without manualUrl, an alert must only name its page")
+    expect_refusal("manualUrl", rendered_rules, manualUrl="docs.example.com")
+
+    by_hand = run("sh", "-c", re.search(r"^# +(sed .*)", rules, re.MULTILINE)[1], cwd=RULES.parent)
+    for linked in [by_hand, rendered_rules(manualUrl=MANUAL), rendered_rules(manualUrl=f"{MANUAL}/")]:
+        links = re.findall(r'^ +runbook_url: "?(.+?)"?$', linked, re.MULTILINE)
+        expect(links == [f"{MANUAL}/{place}" for place in places], f"the alerts have the links {links}")
+
+    # This link depends on a label.
+    labels = {"code": "OVERLOADED", "instance": "node"}
+    annotations = {
+        "summary": "node refuses requests with OVERLOADED, through no fault of the callers.",
+        "runbook_url": f"{MANUAL}/errors.html#overloaded",
+    }
+    alert = {"exp_labels": labels | {"severity": "critical"}, "exp_annotations": annotations}
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": 'octelium_refusals_total{code="OVERLOADED", instance="node"}', "values": "0+1x5"}],
+        "alert_rule_test": [{"alertname": "OcteliumCallersRefused", "eval_time": "5m", "exp_alerts": [alert]}],
+    }
+    promtool(by_hand, [test])
+
+
+CHECKS = [each_alert_fires_for_its_cause_and_none_for_planned_work, a_release_alerts_only_on_its_own_nodes, each_alert_leads_to_its_remedy]

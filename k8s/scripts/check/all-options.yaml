@@ -53,7 +53,7 @@ networkPolicy:
   egress: [{ports: [{port: 443}]}]
 shutdown: {preStopSeconds: 20, quorumSeconds: 100, drainSeconds: 300}
 autoscaling: {enabled: true}
-prometheusRule: {enabled: true, labels: {team: monitoring}}
+prometheusRule: {enabled: true, manualUrl: "https://docs.example.com/octelium", labels: {team: monitoring}}
 serviceMonitor: {enabled: true, labels: {team: monitoring}}
 serviceAccount: {annotations: {owner: security}}
 commonLabels: {team: platform, cost-center: 12345678, app.kubernetes.io/name: octelium}
