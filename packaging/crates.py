@@ -1,8 +1,9 @@
 """The crates that the programs link, and the list of them that each program carries.
 
-The list has cargo-auditable's format, which `cargo audit bin`, Syft, Grype and Trivy read. That tool asks `cargo metadata`, which
-adds the features of the whole workspace and of its tests, so it would name crates that aren't linked. `cargo tree` resolves as a build does.
+The list has cargo-auditable's format, which scanners such as Syft read. That tool asks `cargo metadata`, which adds the features of the
+whole workspace and of its tests, so it would name crates that aren't linked. `cargo tree` resolves as a build does.
 """
+# mypy: disable-error-code=import-not-found
 
 import json
 import re
@@ -57,7 +58,9 @@ def embed(program: Path, graph: Graph) -> None:
     """Adds the list to an ELF program, in a section that is never loaded and that stripping keeps."""
     package = PROGRAMS[program.name]
     crates = linked(graph, package)
-    entries = [crate._asdict() | {"dependencies": sorted(map(crates.index, graph[crate])), "root": crate.name == package} for crate in crates]
+    entries = [
+        crate._asdict() | {"dependencies": sorted(map(crates.index, graph[crate])), "root": crate.name == package} for crate in crates
+    ]
 
     # Cargo's file is a hard link into its build directory, so it is replaced and not changed.
     with tempfile.TemporaryDirectory(dir=program.parent) as directory:
@@ -66,3 +69,15 @@ def embed(program: Path, graph: Graph) -> None:
         copy = Path(directory, "program")
         run("objcopy", f"--remove-section={SECTION}", f"--add-section={SECTION}={listing}", program, copy)
         copy.replace(program)
+
+
+def embedded(program: Path) -> list[Crate]:
+    """Returns the program's list, which is empty unless packaging/compile has built it."""
+    sections = run("readelf", "--wide", "--sections", program)
+    found = re.search(rf" {re.escape(SECTION)} +PROGBITS +\w+ (\w+) (\w+)", sections)
+    if not found:
+        return []
+    with program.open("rb") as file:
+        file.seek(int(found[1], 16))
+        listing = json.loads(zlib.decompress(file.read(int(found[2], 16))))
+    return [Crate(entry["name"], entry["version"], entry["source"]) for entry in listing["packages"]]

@@ -1,10 +1,11 @@
-"""What the gateway's image holds: both programs, the shared libraries that they need, and CA roots."""
+"""What the gateway's image holds: both programs, the shared libraries that they need, CA roots, and the notices of all these."""
 
 import json
 import re
 import shutil
 import subprocess
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from . import oci
@@ -15,6 +16,7 @@ PROGRAMS = ["octelium-node", "octeliumctl"]
 DATA = "/var/lib/octelium"
 # Apart from the data, since a KMS's program keeps its credential there.
 HOME = "/home/octelium"
+MOZILLA_ROOTS = Path("/usr/share/ca-certificates/mozilla")
 CA_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 
 
@@ -53,7 +55,7 @@ def libraries(program):
 
 def ca_roots():
     """Mozilla's roots where they lie apart, as on Debian: the system's bundle also has those added on this machine."""
-    if roots := sorted(Path("/usr/share/ca-certificates/mozilla").glob("*.crt")):
+    if roots := sorted(MOZILLA_ROOTS.glob("*.crt")):
         return b"\n".join(root.read_bytes() for root in roots)
     for bundle in map(Path, [CA_BUNDLE, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"]):
         if bundle.exists():
@@ -61,7 +63,36 @@ def ca_roots():
     raise Failure("this machine has no CA roots: install the package ca-certificates")
 
 
-def layer(binaries):
+def owner(path):
+    """The Debian package that has installed `path`, if any. It may know the file by its name from before /lib was merged into /usr."""
+    real = str(path.resolve())
+    for name in (real, real.removeprefix("/usr")):
+        with suppress(Failure):
+            return re.search(r"^([^\s,]+?)(?:, .*)?: /", run("dpkg-query", "--search", name), re.MULTILINE)[1]
+    return None
+
+
+def system_notices(paths):
+    """The notices of the packages that `paths` come from, and their versions where scanners look for them in an image without dpkg."""
+    files = {}
+    for path in sorted(paths):
+        package = owner(path)
+        name = package and package.partition(":")[0]
+        notice = Path(f"/usr/share/doc/{name}/copyright")
+        if not package or not notice.exists():
+            print(f"skipped: no Debian package has a notice for {path}, so add its license before you distribute the image")
+            continue
+        files[str(notice)] = notice.read_bytes()
+        for text in map(Path, re.findall(r"/usr/share/common-licenses/[\w.-]*\w", notice.read_text(errors="replace"))):
+            if text.exists():
+                files[str(text)] = text.read_bytes()
+        files[f"/var/lib/dpkg/status.d/{name}"] = run("dpkg-query", "--status", package).encode()
+        files["/etc/os-release"] = Path("/etc/os-release").read_bytes()
+    return files
+
+
+def layer(binaries, notices=None):
+    """`notices` maps the names of the programs' notices to their content. Only tests leave them out."""
     files = {
         "/etc/passwd": f"octelium:x:{oci.USER}:{oci.USER}::{HOME}:/sbin/nologin\n".encode(),
         "/etc/group": f"octelium:x:{oci.USER}:\n".encode(),
@@ -72,11 +103,17 @@ def layer(binaries):
         "/usr/share/doc/octelium/LICENSE.genai-prices": (REPOSITORY / "api/catalog/LICENSE.genai-prices").read_bytes(),
         CA_BUNDLE: ca_roots(),
     }
+    shared = set()
     for name in PROGRAMS:
         program = binaries.resolve() / name
         expect(program.is_file(), f"there is no {program}")
         files[f"/usr/bin/{name}"] = stripped(program)
-        files |= {str(path): path.read_bytes() for path in libraries(program)}
+        shared.update(libraries(program))
+    files |= {str(path): path.read_bytes() for path in shared}
+
+    if notices:
+        files |= {f"/usr/share/doc/octelium/{name}": content for name, content in notices.items()}
+        files |= system_notices({*shared, MOZILLA_ROOTS})
     return oci.tar(files, user_directories=[DATA, HOME])
 
 
