@@ -41,7 +41,6 @@ jobs:
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       - uses: actions/setup-python@v6
-        if: runner.os == 'Linux'
         with:
           python-version-file: .python-version
       # The last step takes over 9 GiB. A public repository's runners have 16 GB; a private one must name larger runners above.
@@ -89,11 +88,7 @@ jobs:
           target/stage/bin/octelium --version
       - name: Pack the programs
         if: runner.os != 'Linux'
-        run: |
-          name=octelium-${GITHUB_REF_NAME#v}-$SYSTEM
-          mkdir -p target/packages "target/$name"
-          cp target/stage/bin/* LICENSE api/catalog/LICENSE.* "target/$name"
-          tar -czf "target/packages/$name.tar.gz" -C target "$name"
+        run: python packaging/archive "$SYSTEM" target/stage/bin
       - uses: actions/upload-artifact@v6
         with:
           name: part-${{ matrix.system }}
@@ -102,10 +97,14 @@ jobs:
           compression-level: 0
           retention-days: 1
 
-  collect:
+  # The jobs that run the dependencies' code can neither sign nor publish.
+  sign:
     needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    permissions:
+      contents: read
+      id-token: write
     steps:
       - uses: actions/checkout@v5
         with:
@@ -113,15 +112,69 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/tools/signing cosign
       - uses: actions/download-artifact@v6
         with:
           pattern: part-*
           path: target/parts
       - name: Join the images, and write the checksums
         run: packaging/collect target/packages target/parts/*
+      - run: packaging/sign --keyless target/packages
       - uses: actions/upload-artifact@v6
         with:
           name: octelium-${{ github.ref_name }}
           path: target/packages
           if-no-files-found: error
           compression-level: 0
+
+  publish:
+    needs: sign
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+      packages: write
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install cosign and ORAS
+        run: |
+          .ci/tools/signing cosign oras
+          printf '%s\n' "$PWD"/target/tools/{cosign,oras}/bin >>"$GITHUB_PATH"
+      - uses: actions/download-artifact@v6
+        with:
+          name: octelium-${{ github.ref_name }}
+          path: target/packages
+      - run: packaging/verify --repository "$GITHUB_REPOSITORY" target/packages
+      - name: Log in to the registry
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+      # The provenance names the image's digest, and skopeo refuses to copy this index unchanged.
+      - name: Push and sign the image and the chart
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          oras cp --from-oci-layout "target/packages/octelium-image-$version.oci.tar:$version" "$image:$version"
+          helm push "target/packages/octelium-$version.tgz" "oci://$image/charts"
+          for name in "$image" "$image/charts/octelium"; do
+            cosign sign --yes "$name@$(oras resolve "$name:$version")"
+          done
+      # This comes last, so that a release never names an image that isn't there.
+      - name: Create the GitHub release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          manual=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/src
+          gh release create "$GITHUB_REF_NAME" target/packages/* --verify-tag --prerelease=${{ contains(github.ref_name, '-') }} \
+            --notes "See how to [verify and install]($manual/install.md) these files, and how to [upgrade]($manual/upgrading.md)."
