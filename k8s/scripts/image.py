@@ -109,7 +109,12 @@ def layer(binaries, notices=None):
         expect(program.is_file(), f"there is no {program}")
         files[f"/usr/bin/{name}"] = stripped(program)
         shared.update(libraries(program))
-    files |= {str(path): path.read_bytes() for path in shared}
+
+    # The image has no ld.so.cache, so the loader finds only what lies beside libc.
+    libc = next((path for path in shared if path.name == "libc.so.6"), None)
+    for path in shared:
+        place = libc.with_name(path.name) if libc and not path.name.startswith("ld-") else path
+        files[str(place)] = path.read_bytes()
 
     if notices:
         files |= {f"/usr/share/doc/octelium/{name}": content for name, content in notices.items()}
