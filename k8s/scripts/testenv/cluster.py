@@ -4,7 +4,6 @@ import contextlib
 import hashlib
 import json
 import os
-import select
 import shutil
 import signal
 import socket
@@ -44,6 +43,22 @@ def require_node():
         run(*UNSHARE, "true")
     except Failure as failure:
         raise Skipped(f"a node that runs pods needs namespaces of its own: {failure}") from failure
+
+
+def stop(pid: int) -> None:
+    """Ends a process that needn't be our child. This polls, because some builds of Python lack `os.pidfd_open`."""
+
+    def has_ended() -> bool:
+        try:
+            return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].startswith("Z")
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    os.kill(pid, signal.SIGTERM)
+    try:
+        wait_for("the supervisor's end", has_ended, STOP_SECONDS_MAX, 0.1)
+    except Failure:
+        os.kill(pid, signal.SIGKILL)
 
 
 class Cluster:
@@ -115,11 +130,7 @@ class Cluster:
             self.expect_empty()
             return
         with contextlib.suppress(Failure, ProcessLookupError):
-            supervisor = os.pidfd_open(self.pid())
-            signal.pidfd_send_signal(supervisor, signal.SIGTERM)
-            if not select.select([supervisor], [], [], STOP_SECONDS_MAX)[0]:
-                signal.pidfd_send_signal(supervisor, signal.SIGKILL)
-            os.close(supervisor)
+            stop(self.pid())
         wait_for("the pods' cgroups to be empty", self.remove_cgroups, STOP_SECONDS_MAX)
         if self.state.exists():
             shutil.rmtree(self.state)
