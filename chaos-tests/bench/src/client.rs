@@ -176,6 +176,12 @@ impl Response {
         ensure!(self.status == status && self.body.contains(text), "expected {status} with `{text}`, but got {self}");
         Ok(self)
     }
+
+    /// Fails unless the gateway has refused the request with this code.
+    pub fn expect_error(&self, code: &str) -> Result<()> {
+        ensure!(self.headers("x-octelium-error").eq([code]), "expected {code}, but got {self}");
+        Ok(())
+    }
 }
 
 impl fmt::Display for Response {

@@ -7,7 +7,10 @@ mod a2a;
 mod bill;
 mod browsers;
 mod caller;
+mod checks;
+mod claude;
 mod control;
+mod customers;
 mod disk;
 mod http;
 mod keys;
@@ -17,7 +20,9 @@ mod models;
 mod pools;
 mod records;
 mod sandbox;
+mod selectors;
 mod tasks;
+mod teams;
 mod tools;
 mod tunnels;
 mod voice;
@@ -36,6 +41,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use tokio::{
+    net::TcpSocket,
     task::LocalSet,
     time::{sleep, sleep_until},
 };
@@ -83,6 +89,11 @@ struct Soak {
     team_key: String,
     /// The access token of the person who approves.
     approver: String,
+    /// That of the person who joins the team.
+    colleague: String,
+    customers: customers::Keys,
+    /// An endpoint that is down. It doesn't listen, but keeps other programs from taking its port.
+    _down: TcpSocket,
     tunnels: [tunnel::Client; 2],
     bill: Bill,
     /// By the kind of traffic.
@@ -148,6 +159,11 @@ async fn drive(soak: &Rc<Soak>, watches: &mut [Watch], length: Duration, pace_pe
         browsers::start,
         tunnels::start,
         control::start,
+        selectors::start,
+        customers::start,
+        claude::start,
+        teams::start,
+        checks::start,
     ] {
         start(&mut callers);
     }
@@ -171,7 +187,7 @@ async fn drive(soak: &Rc<Soak>, watches: &mut [Watch], length: Duration, pace_pe
 }
 
 /// Starts the mocks, and applies their Services. Returns the clients for tunnels.
-fn apply(node: &Node, directory: &Path, upstream: SocketAddr) -> Result<[tunnel::Client; 2]> {
+fn apply(node: &Node, directory: &Path, upstream: SocketAddr, down: SocketAddr) -> Result<[tunnel::Client; 2]> {
     let models = llm::provider::start()?;
     let tools = mcp::server::start()?;
     for (name, mock) in [("llm.yaml", models), ("mcp.yaml", tools)] {
@@ -185,6 +201,8 @@ fn apply(node: &Node, directory: &Path, upstream: SocketAddr) -> Result<[tunnel:
         ("TOOLS", tools),
         ("VOICE", upstream::listen(0, voice::serve)?),
         ("AGENT", upstream::listen(0, crate::a2a::serve)?),
+        ("CLAUDE", upstream::listen(0, claude::serve)?),
+        ("DOWN", down),
         ("GIT", sandbox::serve_repository(directory.join("repository"))?),
     ] {
         text = text.replace(name, &mock.to_string());
@@ -202,8 +220,11 @@ impl Soak {
         let provider = login::provider::start()?;
         let members = member::start_all(directory.path(), upstream, provider).await?;
 
+        let down = TcpSocket::new_v4()?;
+        down.bind(([127, 0, 0, 1], 0).into())?;
+
         let first = &members[0].node;
-        let tunnels = apply(first, directory.path(), upstream)?;
+        let tunnels = apply(first, directory.path(), upstream, down.local_addr()?)?;
         let owner = "program.payments";
         let team_key = first.ctl(&["create", "key", owner, "--user", owner, "--administer", "--expire-in=90d"])?;
         keys::import_rare(&members[0]).await?;
@@ -216,7 +237,10 @@ impl Soak {
             token: first.token.clone(),
             key: create_key(first)?,
             team_key: team_key.trim().to_owned(),
-            approver: tasks::log_in_approver(&members[0]).await?,
+            approver: tasks::log_in(&members[0], "approver").await?,
+            colleague: tasks::log_in(&members[0], "mia").await?,
+            customers: customers::Keys::create(first)?,
+            _down: down,
             members,
             tunnels,
             bill: Bill::default(),
@@ -230,6 +254,10 @@ impl Soak {
         let token = &self.token;
         format!("GET /api/users HTTP/1.1\r\nHost: {service}.{DOMAIN}\r\nAuthorization: Bearer {token}\r\n{more}\r\n")
     }
+}
+
+fn get(service: &str, path: &str, token: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nHost: {service}.{DOMAIN}\r\nAuthorization: Bearer {token}\r\n\r\n")
 }
 
 /// A POST of JSON to a Service.

@@ -168,7 +168,7 @@ spec:
 ---
 kind: Namespace
 metadata: {name: payments}
-spec: {team: {owners: {users: [program.payments]}, allowAnonymous: true, sharedServices: [{name: keeping}]}}
+spec: {team: {owners: {users: [program.payments]}, ownersManageMembers: true, allowAnonymous: true, sharedServices: [{name: keeping}]}}
 ---
 kind: User
 metadata: {name: program.payments}
@@ -235,6 +235,95 @@ spec:
   upstream: http://GIT
   allow: {groups: [dev]}
   require: [{writes: true, approval: {group: approvers}}]
+---
+kind: Service
+metadata: {name: hr}
+spec: {upstream: "http://UPSTREAM", allow: {groups: [dev]}, require: [{paths: [/salaries], methods: [GET], mark: private}]}
+---
+kind: Service
+metadata: {name: outside}
+spec:
+  allow: {groups: [dev]}
+  authorization:
+    inlinePolicies:
+    - spec: {rules: [{effect: DENY, condition: {select: {models: [smart]}}}]}
+  config:
+    llm:
+      models:
+      - {name: fast, targets: [{config: openai, model: small, price: {input: "1", output: "2"}}]}
+      - {name: smart, targets: [{config: openai, model: large, price: {input: "10", output: "20"}}]}
+      - {name: clever, targets: [{config: openai, model: large, price: {input: "10", output: "20"}}]}
+      providers: [{type: OPENAI, url: "http://MODELS", fromSecret: provider-key, notAfter: [private]}]
+---
+kind: Service
+metadata: {name: caching}
+spec:
+  allow: {groups: [dev]}
+  config:
+    llm:
+      models:
+      - name: claude
+        targets: [{config: anthropic, model: small, baseModel: claude-sonnet-5, price: {input: "1", output: "2", cacheRead: "0.1"}}]
+      providers: [{type: ANTHROPIC, url: "http://CLAUDE", fromSecret: provider-key}]
+---
+kind: Service
+metadata: {name: novel}
+spec:
+  allow: {groups: [dev]}
+  config:
+    llm:
+      models: [{name: claude, targets: [{config: anthropic, model: claude-sonnet-99}]}]
+      providers: [{type: ANTHROPIC, url: "http://CLAUDE", fromSecret: provider-key, estimatePrices: true}]
+---
+kind: Service
+metadata: {name: fragile}
+spec:
+  upstream: http://UPSTREAM
+  allow: {groups: [dev]}
+  config: {upstream: {circuitBreaker: {failures: 2, openFor: 2s, trialRequests: 1}}}
+---
+kind: Service
+metadata: {name: geo}
+spec:
+  upstream: http://DOWN
+  standby: ["http://UPSTREAM"]
+  allow: {users: [acme, globex, initech]}
+  price: "0.002"
+  rateLimit: 2/minute
+  groupRateLimits: [{group: pro, rate: 100000/minute}]
+  config: {upstream: {circuitBreaker: {}}}
+---
+kind: Group
+metadata: {name: pro}
+spec: {}
+---
+kind: User
+metadata: {name: acme}
+spec: {type: WORKLOAD, groups: [pro]}
+---
+kind: User
+metadata: {name: globex}
+spec: {type: WORKLOAD}
+---
+kind: User
+metadata: {name: initech}
+spec: {type: WORKLOAD, groups: [pro]}
+---
+kind: Budget
+metadata: {name: pro}
+spec: {for: {group: pro}, services: [geo], unit: REQUESTS, every: MONTH, perUser: "1000000"}
+---
+kind: Budget
+metadata: {name: trial}
+spec: {for: {user: initech}, services: [geo], unit: REQUESTS, every: MONTH, total: "5"}
+---
+kind: User
+metadata: {name: mia}
+spec: {type: HUMAN, email: mia@example.com}
+---
+kind: Service
+metadata: {name: handbook}
+spec: {upstream: "http://UPSTREAM", allow: {teams: [payments]}}
 ---
 kind: Notifier
 metadata: {name: alerts}

@@ -165,7 +165,8 @@ static ITEMS: LazyLock<Responses> = LazyLock::new(|| {
     }
 });
 
-fn whole(body: &str) -> String {
+/// A response with this JSON.
+pub fn whole(body: &str) -> String {
     format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 

@@ -7,7 +7,7 @@ use tokio::{net::TcpStream, task::spawn_local, time::sleep};
 
 use super::{
     caller::{Caller, Callers},
-    request,
+    get, request,
 };
 use crate::{
     gateways::DOMAIN,
@@ -26,6 +26,7 @@ pub fn start(callers: &mut Callers) {
     callers.add("HTTP/1.1: a slow head", 1000, slow);
     callers.add("HTTP/1.1: leaving before the response", 100, leaving);
     callers.add("HTTP/1.1: a failing upstream", 100, failing);
+    callers.add("HTTP/1.1: a circuit opens and closes", 4000, circuit);
     callers.add("HTTP/2: 200 requests on a connection", 3000, http2);
     callers.add("WebSocket: 10 messages", 200, websocket);
     callers.add("TLS: 10 requests on a connection", 500, secure);
@@ -64,6 +65,26 @@ async fn leaving(caller: &mut Caller) -> Result<()> {
 /// Its upstream closes without a response.
 async fn failing(caller: &mut Caller) -> Result<()> {
     caller.expect(&caller.soak.get("broken", ""), 502, "").await.map(drop)
+}
+
+async fn circuit(caller: &mut Caller) -> Result<()> {
+    let failing = get("fragile", "/broken", &caller.soak.token);
+    let refusal = loop {
+        let response = caller.send(&failing).await?;
+        if response.status != 502 {
+            break response;
+        }
+    };
+    refusal.expect_error("CIRCUIT_OPEN")?;
+
+    loop {
+        let response = caller.send(&caller.soak.get("fragile", "")).await?;
+        if response.status == 200 {
+            return Ok(());
+        }
+        response.expect_error("CIRCUIT_OPEN")?;
+        sleep(Duration::from_millis(500)).await;
+    }
 }
 
 async fn http2(caller: &mut Caller) -> Result<()> {

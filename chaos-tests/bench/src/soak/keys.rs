@@ -128,8 +128,7 @@ async fn create_and_use(caller: &mut Caller) -> Result<Key> {
     if is_small {
         ask(caller, &key, "fast").await?.expect(200, "piece19")?;
         caller.move_on();
-        let refusal = ask(caller, &key, "fast").await?;
-        ensure!(refusal.headers("x-octelium-error").eq(["BUDGET_EXCEEDED"]), "a spent key got {refusal}");
+        ask(caller, &key, "fast").await?.expect_error("BUDGET_EXCEEDED")?;
     }
     Ok(key)
 }

@@ -6,22 +6,20 @@ use serde_json::json;
 use super::{
     caller::{Caller, Callers},
     control::{AUTH, CONTROL, USER, text},
+    get,
     member::Member,
     request,
 };
-use crate::{
-    gateways::DOMAIN,
-    llm::chat::{self, Chat, Pace},
-};
+use crate::llm::chat::{self, Chat, Pace};
 
 pub fn start(callers: &mut Callers) {
     // The history keeps up to 4,000 decisions about approvals, in 2 MiB. They still count as growth after an hour.
     callers.add_filling("tasks: a call, a mark and an approval", 1400, work);
 }
 
-/// Returns the access token of the person who approves.
-pub async fn log_in_approver(member: &Member) -> Result<String> {
-    let credential = member.node.ctl(&["create", "credential", "approver", "--user", "approver", "-o", "json"])?;
+/// Returns the access token of a person.
+pub async fn log_in(member: &Member, user: &str) -> Result<String> {
+    let credential = member.node.ctl(&["create", "credential", user, "--user", user, "-o", "json"])?;
     let token = text(&serde_json::from_str(&credential)?, "/authenticationToken/authenticationToken")?;
     let request = json!({ "authenticationToken": token });
     text(&member.call(None, [AUTH, "AuthenticateWithAuthenticationToken"], &request).await?, "/accessToken")
@@ -40,7 +38,7 @@ async fn work(caller: &mut Caller) -> Result<()> {
     caller.move_on();
     let chat = request("keeping", chat::PATH, &token, &Chat::small(Pace::Whole).body("translated"));
     caller.expect(&chat, 200, "piece19").await?;
-    let read = format!("GET /reviews HTTP/1.1\r\nHost: shop.{DOMAIN}\r\nAuthorization: Bearer {token}\r\n\r\n");
+    let read = get("shop", "/reviews", &token);
     caller.expect(&read, 200, "").await?;
     caller.move_on();
     let write = request("shop", "/issues", &token, r#"{"title": "Late"}"#);
