@@ -24,13 +24,11 @@ This page says what becomes of each annotation, ConfigMap key and flag of ingres
 | refused, routes | It decides what is answered, or by whom. |
 
 A refused annotation closes its Ingress, and a refused key closes all Ingresses of its class. A blank value counts as absent. A name that isn't listed is
-ignored with a warning.
+ignored with a warning. The values under *Silent* pass without a warning.
+
+Annotations begin with `nginx.ingress.kubernetes.io/`. A ConfigMap key becomes an annotation of the IngressClass, with the same prefix.
 ";
-const SECTIONS: [(Scope, &str, &str); 3] = [
-    (Scope::Annotation, "Annotations", "Each begins with `nginx.ingress.kubernetes.io/`."),
-    (Scope::Setting, "ConfigMap keys", "Each becomes an annotation of the IngressClass, with the same prefix."),
-    (Scope::Flag, "Flags", "Only `octeliumctl check ingress` and `octeliumctl import ingress-nginx` read these."),
-];
+const FLAGS: &str = "Flags\n\nOnly `octeliumctl check ingress` and `octeliumctl import ingress-nginx` read these.";
 
 fn site(settings: Value, annotations: Value) -> Site {
     Site::new(&settings, &[ingress("shop/web", &annotations, &["/"])])
@@ -45,31 +43,44 @@ fn line(alike: &[Row]) -> String {
         Verdict::Protects => "refused, protects",
         Verdict::Routes => "refused, routes",
     };
-    let remark = match row.neutral {
-        _ if row.needs_value => " A blank value is refused.".to_owned(),
+    let remark = if row.needs_value { " A blank value is refused." } else { "" };
+    let silent = match row.neutral {
         "" => String::new(),
-        "*" => " There is no warning.".to_owned(),
-        values => format!(" `{}` passes without a warning.", values.replace(", ", "` or `")),
+        "*" => "all".to_owned(),
+        values => format!("`{}`", values.replace(", ", "`, `")),
     };
     let (first, rest) = row.text.split_at(1);
-    format!("| `{names}` | {verdict} | {}{rest}.{remark} |\n", first.to_uppercase())
+    format!("| `{names}` | {verdict} | {silent} | {}{rest}.{remark} |\n", first.to_uppercase())
+}
+
+fn lines(scope: Scope) -> BTreeSet<String> {
+    let mut seen = BTreeSet::new();
+    rows(scope).iter().for_each(|row| assert!(seen.insert(row.name), "{} is there twice", row.name));
+    rows(scope).chunk_by(|one, next| std::ptr::eq(one.text, next.text)).map(line).collect()
 }
 
 #[test]
 fn the_manual_has_each_name_once() {
+    let annotations = lines(Scope::Annotation);
+    let keys = lines(Scope::Setting);
     let mut page = INTRODUCTION.to_owned();
-    for (scope, title, text) in SECTIONS {
-        let mut seen = BTreeSet::new();
-        rows(scope).iter().for_each(|row| assert!(seen.insert(row.name), "{} is there twice", row.name));
-        let mut lines: Vec<_> = rows(scope).chunk_by(|one, next| std::ptr::eq(one.text, next.text)).map(line).collect();
-        lines.sort();
-        page += &format!("\n## {title}\n\n{text}\n\n| Name | Verdict | Notes |\n|---|---|---|\n{}", lines.concat());
+    for (head, lines) in [
+        ("Annotations", &annotations - &keys),
+        ("Annotations that are also ConfigMap keys", &annotations & &keys),
+        ("ConfigMap keys", &keys - &annotations),
+        (FLAGS, lines(Scope::Flag)),
+    ] {
+        page += &format!("\n## {head}\n\n| Name | Verdict | Silent | Notes |\n|---|---|---|---|\n");
+        page.extend(lines);
     }
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/src/ingress-nginx-table.md");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).unwrap();
     }
-    assert!(std::fs::read_to_string(path).unwrap() == page, "run `UPDATE=1 cargo test -p octelium-routes table`");
+    assert!(
+        std::fs::read_to_string(path).unwrap() == page,
+        "run `UPDATE=1 cargo test --workspace --test routes table::`"
+    );
 }
 
 /// Only what is read can be told that it is no string. That nothing is read without a row, the reader asserts itself.
