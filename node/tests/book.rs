@@ -4,6 +4,7 @@
 
 mod book {
     pub mod command;
+    mod editor;
     pub mod output;
     pub mod page;
     pub mod preparation;

@@ -358,6 +358,15 @@ fn document(row: &Row, over: Option<&Value>, value: Option<Value>) -> Value {
     document
 }
 
+/// The documents that are at a limit, and so are valid.
+#[cfg(feature = "explain")]
+pub fn accepted() -> impl Iterator<Item = (Kind, Value)> {
+    rows().into_iter().flat_map(|row| {
+        let values = cases(&row).accepted.into_iter();
+        values.map(move |value| (row.kind, document(&row, None, value)))
+    })
+}
+
 fn shown(document: &Value) -> String {
     document.to_string().chars().take(400).collect()
 }

@@ -13,6 +13,8 @@ mod promises;
 #[cfg(feature = "explain")]
 mod reference;
 mod robust;
+#[cfg(feature = "explain")]
+mod schema;
 mod short_form;
 mod teams;
 mod validate;

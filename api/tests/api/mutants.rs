@@ -210,6 +210,18 @@ fn mutant(text: &str, slip: Slip, numbers: &mut Numbers) -> Option<String> {
     (mutant != text).then_some(mutant)
 }
 
+/// The originals and their mutants, for the comparison with the JSON Schema.
+#[cfg(feature = "explain")]
+pub fn texts() -> impl Iterator<Item = String> {
+    let texts = originals();
+    let mut numbers = Numbers(SEED);
+    let slips = std::iter::repeat_with(move || {
+        let original = *numbers.pick(&texts);
+        mutant(original, *numbers.pick(&SLIPS), &mut numbers)
+    });
+    originals().into_iter().map(str::to_owned).chain(slips.flatten().take(MUTANTS))
+}
+
 fn misspelt(key: &str, numbers: &mut Numbers) -> Option<String> {
     let mut chars: Vec<char> = key.chars().collect();
     let at = numbers.below(chars.len());

@@ -1,6 +1,8 @@
 //! `docs/src/reference` is generated from the `.proto` files and the catalog of providers. After a change in either, write it again:
 //! `UPDATE=1 cargo test --workspace --test api reference::`.
 
+pub mod schema;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     env, fs,
