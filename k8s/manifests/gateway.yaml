@@ -263,7 +263,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
       - name: node
-        image: "registry.example.com/octelium:0.6.0"
+        image: "registry.example.com/octelium:0.7.0"
         imagePullPolicy: IfNotPresent
         args: [start]
         env:
