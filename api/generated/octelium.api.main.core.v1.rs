@@ -7699,7 +7699,8 @@ pub mod service {
                 pub enum Unsupported {
                     /// Not chosen: AUTO.
                     Unset = 0,
-                    /// One that only tunes the answer is left out and named in `X-Octelium-Dropped`. Any other gets 400.
+                    /// One that only tunes the answer, or offers a search of the web or of tools, is left out and named in
+                    /// `X-Octelium-Dropped`. Any other gets 400.
                     Auto = 1,
                     /// All get 400.
                     Refuse = 2,
@@ -9872,7 +9873,7 @@ pub mod service {
                 #[derive(Clone, PartialEq, ::prost::Oneof)]
                 pub enum Type {
                     /// Scheme, host and port, e.g. `<https://api.example.com`,> at most 2048 bytes. The port may be left out where
-                    /// the scheme implies it. No user, password, path or query.
+                    /// the scheme implies it. No user, password or query, and a path only for models, MCP servers and guards.
                     #[prost(string, tag = "2")]
                     Url(::prost::alloc::string::String),
                     /// Several upstreams that serve the same. Of two random ones the less busy is asked; one that can't be reached is left out for a while.
@@ -19152,6 +19153,8 @@ pub mod cluster_config {
                     NodeLogs = 4,
                     /// Who changed what.
                     Audit = 5,
+                    /// Of the traces, only those of calls to models. Since level 32.
+                    ModelTraces = 6,
                 }
                 impl Signal {
                     /// String value of the enum field names used in the ProtoBuf definition.
@@ -19166,6 +19169,7 @@ pub mod cluster_config {
                             Self::Traces => "TRACES",
                             Self::NodeLogs => "NODE_LOGS",
                             Self::Audit => "AUDIT",
+                            Self::ModelTraces => "MODEL_TRACES",
                         }
                     }
                     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -19177,6 +19181,7 @@ pub mod cluster_config {
                             "TRACES" => Some(Self::Traces),
                             "NODE_LOGS" => Some(Self::NodeLogs),
                             "AUDIT" => Some(Self::Audit),
+                            "MODEL_TRACES" => Some(Self::ModelTraces),
                             _ => None,
                         }
                     }
@@ -22996,7 +23001,7 @@ pub mod event {
     pub enum Type {
         /// No event has it.
         Unset = 0,
-        /// A budget has reached one of its `warnAt`, by default 80 %, or a lost node holds a part of a ceiling.
+        /// A budget has reached one of its `warnAt`, or a lost node holds a part of a ceiling.
         BudgetWarning = 1,
         /// A budget is spent.
         BudgetSpent = 2,

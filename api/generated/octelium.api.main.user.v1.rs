@@ -292,7 +292,7 @@ pub mod get_status_response {
         /// Which meanings rules and keys have: 1 or 2. Since level 20.
         #[prost(uint32, tag = "10000")]
         pub edition: u32,
-        /// Whether the cluster can still go back to 0.5.0 or an earlier release. Since level 21.
+        /// Whether the cluster can still go back to a release below level 20. Since level 21.
         #[prost(bool, tag = "10001")]
         pub has_way_back: bool,
         /// The highest level that a change can use without an older node refusing it, and without ending the way back. Since level 29.

@@ -1839,6 +1839,9 @@ pub struct Explanation {
     /// The alternatives of `advice`, if the gateway knows commands for them. The likeliest is first.
     #[prost(message, repeated, tag = "40")]
     pub remedies: ::prost::alloc::vec::Vec<Remedy>,
+    /// The section of the cluster's manual about `code`.
+    #[prost(string, tag = "41")]
+    pub manual_url: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Explanation`.
 pub mod explanation {
@@ -3955,7 +3958,7 @@ pub struct Task {
     /// The marks that rules see for it.
     #[prost(string, repeated, tag = "8")]
     pub marks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Only from CreateTask: whether `resumes` has counted. It doesn't while a node runs 0.5.0 or older.
+    /// Only from CreateTask: whether `resumes` has counted. It doesn't while a node is below level 20.
     #[prost(bool, tag = "9")]
     pub has_resumed: bool,
 }
@@ -5635,7 +5638,7 @@ pub struct Cluster {
     /// Whether backups and records reach the archive. An older node leaves it out.
     #[prost(message, optional, tag = "4")]
     pub archive: ::core::option::Option<ArchiveStatus>,
-    /// The earlier release to which the cluster can go back, such as `0.5.0`. Empty if there is none.
+    /// The earlier release to which the cluster can go back, as its version. Empty if there is none.
     #[prost(string, tag = "5")]
     pub way_back: ::prost::alloc::string::String,
     /// The limits that a growing cluster can reach. An older node leaves them out.
@@ -7894,7 +7897,7 @@ pub struct GetTrafficRequest {
     /// A fixed start, instead of `sinceSeconds`. The period is widened to whole steps.
     #[prost(message, optional, tag = "3")]
     pub since: ::core::option::Option<::prost_types::Timestamp>,
-    /// A fixed end. Nodes up to 0.4.0 ignore all but the first two fields, and answer without `until`.
+    /// A fixed end. Nodes below level 14 ignore all but the first two fields, and answer without `until`.
     #[prost(message, optional, tag = "4")]
     pub until: ::core::option::Option<::prost_types::Timestamp>,
     /// Ends the period this long before now.

@@ -71,8 +71,10 @@ impl Level {
     pub const CACHING: Self = Self(30);
     /// People's own views, teams whose owners manage their members, and the roles for people and money.
     pub const SELF_SERVICE: Self = Self(31);
+    /// Receivers that get only the traces of calls to models.
+    pub const MODEL_TRACES: Self = Self(32);
     /// This program's level.
-    pub const CURRENT: Self = Self::SELF_SERVICE;
+    pub const CURRENT: Self = Self::MODEL_TRACES;
 }
 
 /// An earlier release, to which an upgraded cluster may return.

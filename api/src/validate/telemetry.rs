@@ -118,10 +118,13 @@ fn receiver(path: &str, receiver: &Receiver, report: &mut Report) {
     if let Some(tls) = &receiver.tls {
         service::check_tls(&format!("{path}.tls"), tls, report);
     }
-    if report.count(&format!("{path}.signals"), receiver.signals.len(), 5)
+    if report.count(&format!("{path}.signals"), receiver.signals.len(), 6)
         && let Some(index) = receiver.signals().position(|signal| signal == Signal::Unset)
     {
-        report.add(&format!("{path}.signals[{index}]"), "needs one of LOGS, METRICS, TRACES, NODE_LOGS, AUDIT");
+        report.add(
+            &format!("{path}.signals[{index}]"),
+            "needs one of LOGS, METRICS, TRACES, NODE_LOGS, AUDIT, MODEL_TRACES",
+        );
     }
     if report.count(&format!("{path}.headers"), receiver.headers.len(), HEADERS_MAX) {
         for (index, one) in receiver.headers.iter().enumerate() {

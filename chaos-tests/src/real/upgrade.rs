@@ -28,7 +28,7 @@ const AFTER_0_5: [&str; (Level::AGENTS.0 - Level::TASKS.0) as usize] = [
 ];
 
 /// A manifest for each level that 0.6.0 lacks, like those in `upgrade/`. The length makes a new level add its own.
-/// Level 26 adds nothing to manifests.
+/// Level 26 adds nothing to manifests, and level 32 only to the ClusterConfig, which the workloads own.
 const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] = [
     None,
     Some(include_str!("upgrade/selectors.yaml")),
@@ -36,6 +36,7 @@ const AFTER_0_6: [Option<&str>; (Level::CURRENT.0 - Level::AGENTS.0) as usize] =
     Some(include_str!("upgrade/estimates.yaml")),
     Some(include_str!("upgrade/caching.yaml")),
     Some(include_str!("upgrade/self_service.yaml")),
+    None,
 ];
 
 /// What an upgrade can begin with.

@@ -2065,6 +2065,7 @@ spec:
                             - TRACES
                             - NODE_LOGS
                             - AUDIT
+                            - MODEL_TRACES
                             type: string
                           nullable: true
                           type: array

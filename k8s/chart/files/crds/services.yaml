@@ -6863,8 +6863,8 @@ spec:
                       url:
                         description: >-
                           Scheme, host and port, e.g. `https://api.example.com`, at most 2048 bytes. The
-                          port may be left out where the scheme implies it. No user, password, path or
-                          query.
+                          port may be left out where the scheme implies it. No user, password or query, and
+                          a path only for models, MCP servers and guards.
                         nullable: true
                         type: string
                       user:
