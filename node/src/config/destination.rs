@@ -66,7 +66,7 @@ impl Destination {
         let service = match signal {
             Signal::Logs | Signal::NodeLogs | Signal::Audit => "logs.v1.LogsService",
             Signal::Metrics => "metrics.v1.MetricsService",
-            Signal::Traces => "trace.v1.TraceService",
+            Signal::Traces | Signal::ModelTraces => "trace.v1.TraceService",
         };
         let target = match is_grpc {
             true => format!("{url}opentelemetry.proto.collector.{service}/Export"),
@@ -97,10 +97,14 @@ impl Destination {
             (Signal::Traces, receiver::Signal::Traces),
             (Signal::NodeLogs, receiver::Signal::NodeLogs),
             (Signal::Audit, receiver::Signal::Audit),
+            (Signal::ModelTraces, receiver::Signal::ModelTraces),
         ];
+        let is_listed = |name| receiver.signals().any(|one| one == name);
         let wanted = names.into_iter().filter(|(signal, name)| match receiver.signals.is_empty() {
             true => Signal::DEFAULT.contains(signal) || *signal == Signal::Audit,
-            false => receiver.signals().any(|one| one == *name),
+            // A receiver of all traces would get those of models twice.
+            false if *signal == Signal::ModelTraces && is_listed(receiver::Signal::Traces) => false,
+            false => is_listed(*name),
         });
         wanted
             .map(|(signal, _)| {

@@ -40,6 +40,8 @@ pub enum Signal {
     NodeLogs,
     /// Who changed what. It travels like the node's own log.
     Audit,
+    /// The spans of calls to models. They are among the [`Traces`](Self::Traces) too.
+    ModelTraces,
 }
 
 impl Signal {
@@ -48,7 +50,16 @@ impl Signal {
 
     /// The signal of OTLP that carries it.
     pub fn carrier(self) -> Self {
-        if matches!(self, Self::NodeLogs | Self::Audit) { Self::Logs } else { self }
+        match self {
+            Self::Logs | Self::NodeLogs | Self::Audit => Self::Logs,
+            Self::Metrics => Self::Metrics,
+            Self::Traces | Self::ModelTraces => Self::Traces,
+        }
+    }
+
+    /// Whether its receivers get the items of `other`.
+    pub fn includes(self, other: Self) -> bool {
+        self == other || (self, other) == (Self::Traces, Self::ModelTraces)
     }
 
     /// Its name in settings and labels. That of its carrier is in the paths of OTLP/HTTP.
@@ -59,6 +70,7 @@ impl Signal {
             Self::Traces => "traces",
             Self::NodeLogs => "node_logs",
             Self::Audit => "audit",
+            Self::ModelTraces => "model_traces",
         }
     }
 }
@@ -70,8 +82,10 @@ pub struct Options {
     pub logs: bool,
     /// Whether a receiver takes the node's own log.
     pub node_logs: bool,
-    /// Whether a receiver takes spans.
+    /// Whether a receiver takes all spans.
     pub traces: bool,
+    /// Whether a receiver takes at least those of calls to models.
+    pub model_traces: bool,
     /// Whether a receiver or the Prometheus page takes metrics.
     pub metrics: bool,
     /// Whether requests are also counted by User.
@@ -164,7 +178,7 @@ impl Telemetry {
 
     /// Hands items to all receivers of the signal.
     pub fn publish(&self, signal: Signal, chunk: &Chunk) {
-        for queue in self.queues.read().iter().filter(|queue| queue.signal == signal) {
+        for queue in self.queues.read().iter().filter(|queue| queue.signal.includes(signal)) {
             queue.push(chunk.clone());
         }
     }

@@ -109,7 +109,7 @@ impl Queue {
     pub fn bytes_max(&self) -> usize {
         match self.signal {
             Signal::Logs => LOGS_BYTES_MAX,
-            Signal::Traces => SPANS_BYTES_MAX,
+            Signal::Traces | Signal::ModelTraces => SPANS_BYTES_MAX,
             Signal::NodeLogs => NODE_LOGS_BYTES_MAX,
             Signal::Audit => AUDIT_BYTES_MAX,
             // It holds one collection, which the limit on series bounds.

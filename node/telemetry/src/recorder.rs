@@ -25,6 +25,7 @@ pub struct Recorder {
     options: Cell<Options>,
     logs: RefCell<Buffers>,
     spans: RefCell<Buffers>,
+    model_spans: RefCell<Buffers>,
     samples: RefCell<Samples>,
 }
 
@@ -43,9 +44,17 @@ struct Buffer {
 impl Recorder {
     /// A recorder with empty buffers.
     pub fn new(telemetry: Arc<Telemetry>) -> Self {
-        let [logs, spans] =
-            [Signal::Logs, Signal::Traces].map(|signal| RefCell::new(Buffers { signal, parts: Default::default() }));
-        Self { telemetry, version: Cell::new(0), options: Cell::default(), logs, spans, samples: RefCell::default() }
+        let [logs, spans, model_spans] = [Signal::Logs, Signal::Traces, Signal::ModelTraces]
+            .map(|signal| RefCell::new(Buffers { signal, parts: Default::default() }));
+        Self {
+            telemetry,
+            version: Cell::new(0),
+            options: Cell::default(),
+            logs,
+            spans,
+            model_spans,
+            samples: RefCell::default(),
+        }
     }
 
     /// What is to be recorded now.
@@ -64,8 +73,9 @@ impl Recorder {
     }
 
     /// Takes the span that `write` appends.
-    pub fn span(&self, is_excess: bool, write: impl FnOnce(&mut Vec<u8>)) {
-        self.spans.borrow_mut().append(&self.telemetry, is_excess, write);
+    pub fn span(&self, is_of_model: bool, is_excess: bool, write: impl FnOnce(&mut Vec<u8>)) {
+        let spans = if is_of_model { &self.model_spans } else { &self.spans };
+        spans.borrow_mut().append(&self.telemetry, is_excess, write);
     }
 
     /// Takes a measurement. `labels` has a value for each of the instrument's labels; an empty one is left out.
@@ -81,6 +91,7 @@ impl Recorder {
     pub fn flush(&self) {
         self.logs.borrow_mut().flush(&self.telemetry);
         self.spans.borrow_mut().flush(&self.telemetry);
+        self.model_spans.borrow_mut().flush(&self.telemetry);
         self.telemetry.registry.try_add(&mut self.samples.borrow_mut());
     }
 }

@@ -33,6 +33,7 @@ mod retries;
 mod streams;
 mod targets;
 mod tool_models;
+mod traces;
 mod untyped;
 mod usage;
 

@@ -48,7 +48,8 @@ pub(crate) fn finish(recorder: &Recorder, exchange: &Exchange, response: &Respon
         metrics::record(recorder, &finished, options.by_user);
         protocol::observe::measure(recorder, &finished);
     }
-    if times.is_traced && spans::are_wanted(&finished, options.slow) {
+    let has_receiver = || options.traces || exchange.request.protocol.calls_model();
+    if times.is_traced && has_receiver() && spans::are_wanted(&finished, options.slow) {
         spans::record(recorder, &finished, is_excess);
     }
 }

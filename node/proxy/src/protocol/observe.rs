@@ -41,6 +41,14 @@ impl Protocol {
         }
     }
 
+    /// Whether it asks a model for something, unlike a list of models or a file's upload.
+    pub(crate) fn calls_model(&self) -> bool {
+        match self {
+            Self::Llm(call) => call.route.as_ref().is_some_and(|route| route.endpoint.is_metered()),
+            Self::Http | Self::Grpc(_) | Self::Mcp(_) | Self::A2a(_) => false,
+        }
+    }
+
     /// Whether its requests may have a [`called_tool`].
     pub(crate) fn calls_tools(&self) -> bool {
         match self {

@@ -35,13 +35,14 @@ impl Plan {
                 Err(reason) => tracing::error!(receiver = receiver.name, reason, "a receiver of telemetry is invalid"),
             }
         }
-        let is_exported = |signal| destinations.iter().any(|destination| destination.signal == signal);
+        let is_exported = |signal| destinations.iter().any(|destination| destination.signal.includes(signal));
         let (traces, metrics) = (cluster.traces.unwrap_or_default(), cluster.metrics.unwrap_or_default());
         let time = |time: Option<meta::Duration>| time.as_ref().and_then(duration::to_std);
         let options = Options {
             logs: is_exported(Signal::Logs),
             node_logs: is_exported(Signal::NodeLogs),
             traces: is_exported(Signal::Traces),
+            model_traces: is_exported(Signal::ModelTraces),
             metrics: is_exported(Signal::Metrics) || config.metrics_listen.is_some(),
             by_user: own.by_user.unwrap_or(metrics.by_user),
             sampler: Sampler {

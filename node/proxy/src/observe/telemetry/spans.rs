@@ -43,6 +43,7 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
     let request = &finished.exchange.request;
     // Spans with prompts are large, and must not push the others out of a full queue.
     let is_excess = is_excess || request.route.as_deref().is_some_and(service::exports_content);
+    let is_of_model = request.protocol.calls_model();
     let (trace, started) = (&request.trace, unix_nanos(request.started));
     let at = |offset: Duration| started + offset.as_nanos() as u64;
     let of_protocol = observe::Spans::of(finished);
@@ -57,7 +58,7 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
         error: finished.server_error().or(of_protocol.error().filter(|_| finished.code().is_none())),
         value_chars_max: recorder.options().value_limits.spans,
     };
-    recorder.span(is_excess, |buffer| server.write(buffer, |out| server_attributes(out, finished)));
+    recorder.span(is_of_model, is_excess, |buffer| server.write(buffer, |out| server_attributes(out, finished)));
 
     let mut attempts = 0;
     for (index, step) in finished.steps.iter().enumerate() {
@@ -71,7 +72,7 @@ pub(super) fn record(recorder: &Recorder, finished: &Finished<'_>, is_excess: bo
             error,
             ..server
         };
-        recorder.span(is_excess, |buffer| match &step.operation {
+        recorder.span(is_of_model, is_excess, |buffer| match &step.operation {
             Operation::Attempt(upstream) => {
                 let status = step.end.and_then(|(_, ending)| match ending {
                     Ending::Answered(status) => Some(status),

@@ -69,12 +69,12 @@ impl Timeline {
     /// The timeline of a request that has just arrived with this body.
     #[inline]
     pub(crate) fn new(options: &Options, body: &mut Body) -> Self {
-        Self((options.metrics || options.traces).then(|| {
+        Self((options.metrics || options.model_traces).then(|| {
             let received_bytes = (options.metrics && !body.is_end()).then(Rc::<Cell<u64>>::default);
             if let Some(bytes) = received_bytes.clone() {
                 tap(body, move |piece, _| bytes.set(bytes.get() + piece.len() as u64));
             }
-            let (started, is_traced) = (Instant::now(), options.traces);
+            let (started, is_traced) = (Instant::now(), options.model_traces);
             Rc::new(Times { started, is_traced, responded: Cell::new(None), steps: RefCell::default(), received_bytes })
         }))
     }
