@@ -110,9 +110,9 @@ pub fn sparkline(values: &[u64], label: &str) -> Html {
     let peak = values.iter().copied().max().unwrap_or_default().max(1);
     let y = |value: Option<&u64>| 23 - (value.unwrap_or(&0) * 21).div_ceil(peak);
     // It begins and ends out of sight, so one path is both the line and the area below it.
-    let mut path = format!("M-9 40V{}L", y(values.first()));
+    let mut path = format!("M-9 40V{}", y(values.first()));
     for (x, value) in values.iter().enumerate() {
-        write!(path, "{x} {} ", y(Some(value))).ok();
+        write!(path, "L{x} {}", y(Some(value))).ok();
     }
     path.push_str("h9V40");
     Html::of(&Sparkline { label, width: values.len().max(2) - 1, path })
