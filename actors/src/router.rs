@@ -147,6 +147,11 @@ impl Routes {
         self.hosts.get(host)
     }
 
+    /// Whether the gateway's own pages are at the cluster's domain. Without a log-in, a Service may have it instead.
+    pub fn has_own_pages(&self) -> bool {
+        self.offers_login || self.route(&self.domain).is_none()
+    }
+
     /// All Services but that of the control API, some of them several times.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Route>> {
         self.hosts.values().chain(self.routed.values())

@@ -32,6 +32,7 @@ pub mod llm;
 pub mod login;
 pub mod long_form;
 pub mod manifest;
+pub mod manual;
 pub mod marks;
 pub mod mcp;
 pub mod name;

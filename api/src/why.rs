@@ -30,8 +30,15 @@ pub fn text(explanation: &Explanation) -> String {
     head.extend(remedies(&explanation.remedies));
     let rules = rules.iter().flat_map(rule).collect();
     let notes = explanation.notes.iter().map(|note| ("Note", note.clone()));
+    let manual = ("Manual", explanation.manual_url.clone());
     let course = rows(explanation.call.iter().flat_map(call::rows));
-    let blocks = [head, rows(facts(explanation)), course, rules, rows(caveats(explanation).into_iter().chain(notes))];
+    let blocks = [
+        head,
+        rows(facts(explanation)),
+        course,
+        rules,
+        rows(caveats(explanation).into_iter().chain(notes).chain([manual])),
+    ];
     let block = |lines: &Vec<String>| lines.iter().map(|line| printable(line) + "\n").collect::<String>();
     blocks.iter().filter(|lines| !lines.is_empty()).map(block).collect::<Vec<_>>().join("\n")
 }

@@ -12,7 +12,9 @@ use octelium_api::user::DisconnectRequest;
 use crate::{
     commands::{ClusterOptions, approval, login, logout, whoami},
     config::Settings,
-    exit, output,
+    exit,
+    help::manual::Manual,
+    output,
     session::Cluster,
     tips,
 };
@@ -50,7 +52,10 @@ enum Command {
 /// # Errors
 /// What was refused or failed.
 pub(crate) async fn run() -> anyhow::Result<()> {
-    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| tips::revise(error).exit());
+    let matches = Arguments::command().try_get_matches().unwrap_or_else(|error| {
+        let after = format!("{}\n\nManual: {}", exit::HELP, Manual::find().link("tunnels.md"));
+        tips::revise(Arguments::command().after_help(after).try_get_matches().err().unwrap_or(error)).exit()
+    });
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let mut cluster = Cluster::new(Settings::resolve(&arguments.cluster.flags())?)?;
     let done = match arguments.command {

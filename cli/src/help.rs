@@ -1,7 +1,10 @@
-//! The help of `octeliumctl`: its commands by task, and the examples of each.
+//! The help of `octeliumctl`: its commands by task, and the examples and the manual's page of each.
+
+pub(crate) mod manual;
 
 use clap::Command;
 
+use self::manual::Manual;
 use crate::kinds;
 
 /// The book's test runs these against a node.
@@ -69,7 +72,9 @@ fn examples(root: &Command) -> Vec<Example> {
 pub fn add(root: Command) -> Command {
     let examples = examples(&root);
     let template = ["{about}\n\n{usage-heading} {usage}\n\n", COMMANDS, "\n\nGlobal options:\n{options}{after-help}"];
-    root.help_template(template.concat()).mut_subcommands(|verb| with_examples(with_kinds(verb), &[], &examples))
+    let manual = Manual::find();
+    root.help_template(template.concat() + &manual.line(&[]))
+        .mut_subcommands(|verb| with_examples(with_kinds(verb), &[], &examples, &manual))
 }
 
 fn with_kinds(verb: Command) -> Command {
@@ -84,7 +89,7 @@ fn with_kinds(verb: Command) -> Command {
         .mut_args(|argument| if argument.get_id() == "first" { argument.help(&help) } else { argument })
 }
 
-fn with_examples(mut command: Command, above: &[String], examples: &[Example]) -> Command {
+fn with_examples(mut command: Command, above: &[String], examples: &[Example], manual: &Manual) -> Command {
     let path = [above, &[command.get_name().to_owned()]].concat();
     let mut shown: Vec<_> = examples.iter().filter(|example| example.path == path).collect();
     if shown.is_empty() {
@@ -94,14 +99,17 @@ fn with_examples(mut command: Command, above: &[String], examples: &[Example]) -
         };
         shown.extend(command.get_subcommands().filter_map(first).take(BORROWED_MAX));
     }
+    let mut template = "{about}\n\n{usage-heading} {usage}\n\n{all-args}{after-help}".to_owned();
     if !shown.is_empty() {
         let prose = command.get_after_help().map(|prose| unwrapped(&prose.to_string())).unwrap_or_default();
         let lines: Vec<_> = shown.iter().map(|example| example.text.as_str()).collect();
         // In the template, lines aren't wrapped, so they can be copied.
-        let template = ["{about}\n\n{usage-heading} {usage}\n\n{all-args}{after-help}\n", &lines.join("\n")];
-        command = command.after_help(prose + "Examples:").help_template(template.concat());
+        template.extend(["\n", &lines.join("\n")]);
+        command = command.after_help(prose + "Examples:");
     }
-    command.mut_subcommands(|below| with_examples(below, &path, examples))
+    command
+        .help_template(template + &manual.line(&path))
+        .mut_subcommands(|below| with_examples(below, &path, examples, manual))
 }
 
 /// Each paragraph on one line, which is wrapped to fit the terminal. Indented lists keep their lines.

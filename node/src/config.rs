@@ -11,6 +11,7 @@ pub(crate) mod key_commands;
 mod kubernetes;
 mod limits;
 mod listeners;
+mod manual;
 mod mistakes;
 mod pod;
 mod probes;
@@ -114,6 +115,8 @@ pub struct Config {
     pub probe_interval: Option<Duration>,
     pub listen: Vec<Listen>,
     pub public_url: String,
+    /// The folder of the manual, unless that is turned off.
+    pub manual: Option<PathBuf>,
     pub workers: usize,
     pub access_log: Output,
     pub access_log_free_bytes_min: Option<u64>,
@@ -206,6 +209,7 @@ impl Settings {
         let kubernetes = kubernetes::check(&self)?;
         let key_wrapper = key_commands::check(&self)?;
         let probe_interval = probes::interval(&self)?;
+        let manual = manual::folder(&self)?;
         let pod = pod::check(&self)?;
         let (egress, egress_warning) = (egress::check(&self)?, egress::warning(&self));
         let tunnel = tunnel::check(&self)?;
@@ -334,6 +338,7 @@ impl Settings {
             probe_interval,
             listen,
             public_url,
+            manual,
             workers,
             access_log,
             recent_records_bytes_max: self.recent_records_bytes_max.unwrap_or(recent_default),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use futures_util::FutureExt;
 use octelium_node::{
     admin::{
@@ -194,9 +194,39 @@ impl WithFile {
     }
 }
 
+/// The page of the manual that explains a command.
+fn page_of(command: &str) -> &'static str {
+    match command {
+        "start" | "check" => "configuration.md",
+        "restart" => "install.md",
+        "rewrap" => "rotation.md#wrap-the-sealing-key",
+        "preview" => "upgrading.md#preview-the-changes",
+        "status" | "diagnose" => "troubleshooting.md",
+        "rescue" | "recover" => "rescue.md",
+        "token" => "cluster.md#set-up-a-cluster",
+        "found" => "kubernetes-operations.md",
+        "ca" => "certificates.md",
+        "test" => "policies.md",
+        _ => "quick-start.md",
+    }
+}
+
+/// Parses the command line. Only the help looks for the manual.
+fn parse() -> Cli {
+    let with_manual = |command: clap::Command| {
+        let above = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+        let page = octelium_files::manual::offline(page_of(command.get_name()));
+        command.after_help(format!("{above}Manual: {page}"))
+    };
+    let matches = Cli::command()
+        .try_get_matches()
+        .unwrap_or_else(|_| with_manual(Cli::command()).mut_subcommands(with_manual).get_matches());
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+}
+
 fn main() -> ExitCode {
     allocator::refuse_huge_pages();
-    let command = match Cli::parse().command {
+    let command = match parse().command {
         AnyCommand::OfNode(command) => *command,
         AnyCommand::Test(options) => return policy_test::run(&options),
     };

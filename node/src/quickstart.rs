@@ -148,7 +148,8 @@ async fn start_and_explain(mut options: Options) -> Result<Vec<Node>> {
     let client = client(node, &home).await?;
     let login = login::explain(node, &home, port)
         + &login::offer_personal_keys(node)
-        + &Box::pin(console::explain(node, &config.data_dir)).await;
+        + &Box::pin(console::explain(node, &config.data_dir)).await
+        + &explain_manual(&config, port);
     if options.ai {
         let screen = Box::pin(ai::start(node, &config, &home, options.ai_url.as_deref())).await?;
         explain_ai(&config, &home, &screen, &login, made.is_some());
@@ -454,6 +455,15 @@ Paste in another terminal, in this directory:
         home = home.display(),
         program = program(),
     );
+}
+
+/// Where the manual is, as a comment.
+fn explain_manual(config: &Config, port: u16) -> String {
+    if config.manual.as_deref().is_some_and(octelium_files::manual::is_in) {
+        format!("  # the manual is at https://{DOMAIN}:{port}{}\n", octelium_api::manual::PATH)
+    } else {
+        "  # the manual is in the folder docs/src of the source, and starts with SUMMARY.md\n".to_owned()
+    }
 }
 
 /// Lines that make `octeliumctl` available, unless the PATH has it already.

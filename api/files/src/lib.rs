@@ -1,9 +1,10 @@
 //! What `octeliumctl` and `octelium-node test` share: reading manifests and PolicyTests from files, checking them without
-//! a server, and reporting the results of tests.
+//! a server, and reporting the results of tests. Both also find their installed manual here.
 
 pub mod check;
 pub mod junit;
 mod list;
+pub mod manual;
 mod report;
 mod sources;
 mod wording;

@@ -13,6 +13,7 @@ use octelium_actors::{
 };
 use octelium_api::{core::session::status::MarkSource, user::Approval};
 use octelium_http::Response;
+pub use octelium_plugins::compression::Coding;
 
 use super::{Now, Proxy, exchange::Exchange, respond::Rejection};
 

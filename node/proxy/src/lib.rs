@@ -91,6 +91,8 @@ pub struct Proxy {
     pub built_in: Box<dyn BuiltInEndpoints>,
     /// Where the cluster is reached from outside.
     pub public_url: Rc<str>,
+    /// The manual's page of errors.
+    pub errors_url: Box<str>,
     /// What the node remembers of MCP servers.
     pub mcp: Arc<mcp::Memory>,
     /// The stored responses of translated models.

@@ -313,7 +313,8 @@ fn refuse(proxy: &Proxy, exchange: &mut Exchange, routes: &Routes, mut rejection
         Code::WebSocketUnsupported => Some("HTTP/1.1"),
         _ => None,
     };
-    let mut response = respond::refuse(exchange, rejection);
+    let help = respond::help(proxy, &exchange.request, routes, rejection.code);
+    let mut response = respond::refuse_with_help(exchange, rejection, help.as_deref());
     if routes.offers_login {
         browser::adapt_refusal(proxy, exchange, routes, &mut response);
         oauth::adapt_refusal(proxy, &exchange.request, &mut response);

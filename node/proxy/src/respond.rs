@@ -1,12 +1,15 @@
 //! The only place where a refusal becomes an answer: a status, a stable code, and nothing that helps an attacker.
 
 use http::{HeaderName, HeaderValue, StatusCode, header};
+use octelium_actors::router::Routes;
+use octelium_api::name;
 use octelium_http::{Body, Detail, Headers, Response, TimeLimit};
 use octelium_plugins::rate_limit::whole_seconds;
 
 pub use octelium_http::{Code, Rejection};
 
 use super::{
+    Proxy,
     decision::approval,
     exchange::{Exchange, Request},
     grpc::connect,
@@ -62,8 +65,21 @@ impl ErrorFormat {
     }
 }
 
+/// The manual's section about a code. Callers of other host names aren't told the cluster's domain.
+pub(crate) fn help(proxy: &Proxy, request: &Request, routes: &Routes, code: Code) -> Option<String> {
+    (name::is_within(&request.host, &routes.domain) && routes.has_own_pages()).then(|| {
+        let mut url = [&proxy.errors_url, "#", code.text()].concat();
+        url.make_ascii_lowercase();
+        url
+    })
+}
+
+fn code_as_html(code: Code, help: Option<&str>) -> String {
+    help.map_or_else(|| code.text().to_owned(), |url| format!(r#"<a href="{url}">{}</a>"#, code.text()))
+}
+
 /// Writes the body: what happened, and where the reason is found.
-fn explain(response: &mut Response, rejection: &Rejection, id: &str, request: &Request) {
+fn explain(response: &mut Response, rejection: &Rejection, id: &str, request: &Request, help: Option<&str>) {
     let code = rejection.code;
     let sentence: &str = match (code, &request.route) {
         // A name has no character that JSON or HTML would have to escape.
@@ -82,7 +98,8 @@ fn explain(response: &mut Response, rejection: &Rejection, id: &str, request: &R
         ErrorFormat::Html => (
             "text/html; charset=utf-8",
             format!(
-                "<!doctype html><title>{status}</title><h1>{status}</h1><p>{name}: {sentence}</p><p>{ask}: {id}</p>\n"
+                "<!doctype html><title>{status}</title><h1>{status}</h1><p>{}: {sentence}</p><p>{ask}: {id}</p>\n",
+                code_as_html(code, help)
             ),
         ),
     };
@@ -102,7 +119,7 @@ pub(crate) fn told(rejection: &Rejection) -> Option<String> {
 }
 
 /// Writes the body of such a refusal. Callers and approvers choose parts of `message`.
-fn tell(response: &mut Response, rejection: &Rejection, message: &str, request: &Request) {
+fn tell(response: &mut Response, rejection: &Rejection, message: &str, request: &Request, help: Option<&str>) {
     let (name, id) = (rejection.code.text(), request.id);
     let escaped = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
     let (media_type, text) = match (request.error_format, rejection.detail.as_deref()) {
@@ -122,7 +139,10 @@ fn tell(response: &mut Response, rejection: &Rejection, message: &str, request: 
             }
             (
                 "text/html; charset=utf-8",
-                format!("<!doctype html><title>{name}</title><p>{name}: {text}</p><p>Decision ID: {id}</p>\n"),
+                format!(
+                    "<!doctype html><title>{name}</title><p>{}: {text}</p><p>Decision ID: {id}</p>\n",
+                    code_as_html(rejection.code, help)
+                ),
             )
         }
         (ErrorFormat::Text | ErrorFormat::Connect(_), _) => {
@@ -155,12 +175,15 @@ fn challenge(request: &Request, code: Code) -> HeaderValue {
 }
 
 /// The answer to a refused request.
-fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
+fn rejected(exchange: &Exchange, rejection: &Rejection, help: Option<&str>) -> Response {
     let mut response = Response::new(rejection.code.status());
     let headers = &mut response.headers;
     headers.append_own(&ERROR, rejection.code.text());
     let id = exchange.request.id.digits();
     headers.append_own(&DECISION, id.as_flattened());
+    if let Some(url) = help {
+        headers.try_append(&header::LINK, ["<", url, ">; rel=\"help\""].concat().as_bytes());
+    }
     if matches!(rejection.code.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
         && rejection.code != Code::OriginDenied
     {
@@ -200,10 +223,11 @@ fn rejected(exchange: &Exchange, rejection: &Rejection) -> Response {
             if let Some(message) =
                 told(rejection).filter(|_| !matches!(exchange.request.error_format, ErrorFormat::Connect(_))) =>
         {
-            tell(&mut response, rejection, &message, &exchange.request)
+            tell(&mut response, rejection, &message, &exchange.request, help)
         }
         Protocol::Http | Protocol::Grpc(_) | Protocol::A2a(_) => {
-            explain(&mut response, rejection, str::from_utf8(id.as_flattened()).unwrap_or_default(), &exchange.request)
+            let id = str::from_utf8(id.as_flattened()).unwrap_or_default();
+            explain(&mut response, rejection, id, &exchange.request, help)
         }
     }
     response
@@ -236,10 +260,14 @@ pub(crate) fn after_sending(rejection: Rejection) -> Rejection {
 
 /// Refuses an exchange: the answer, and the reason for its record.
 pub fn refuse(exchange: &mut Exchange, rejection: Rejection) -> Response {
+    refuse_with_help(exchange, rejection, None)
+}
+
+pub(crate) fn refuse_with_help(exchange: &mut Exchange, rejection: Rejection, help: Option<&str>) -> Response {
     let is_sent = exchange.outcome.is_cut || exchange.request.protocol.is_call_sent();
     let rejection = if is_sent && !exchange.request.method.is_safe() { after_sending(rejection) } else { rejection };
 
-    let response = rejected(exchange, &rejection);
+    let response = rejected(exchange, &rejection, help);
     exchange.outcome.fixed_response = rejection.response.as_ref().map(|configured| configured.fixed.clone());
     exchange.outcome.rejection = Some(rejection);
     // Without the guard, a caller that lost access can still read why.

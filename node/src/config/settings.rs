@@ -63,6 +63,10 @@ pub struct Settings {
     /// URL at which clients reach the domain, if it is not `https://<domain>`
     #[arg(long, env = "OCTELIUM_NODE_PUBLIC_URL", value_name = "URL")]
     pub public_url: Option<String>,
+    /// Folder of the manual, which everybody can read at `https://<domain>/manual/`, or `off` [default: the one installed with
+    /// this program]
+    #[arg(long, env = "OCTELIUM_NODE_MANUAL", value_name = "DIR")]
+    pub manual: Option<String>,
     /// Worker threads of the data plane [default: one for each core]
     #[arg(long, env = "OCTELIUM_NODE_WORKERS", value_name = "N")]
     pub workers: Option<usize>,

@@ -1,6 +1,6 @@
 //! The paths that the gateway answers itself, on the cluster's own domain. The work is done on the control runtime.
 
-use std::{pin::Pin, rc::Rc, sync::Arc};
+use std::{path::Path, pin::Pin, rc::Rc, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, StatusCode, Version, header};
@@ -38,7 +38,7 @@ use tokio::{
 };
 use tracing::{Instrument, info_span};
 
-use super::{front, json, portal, scim};
+use super::{front, json, manual, portal, scim};
 use crate::{certificates::is_api_host, telemetry::own};
 
 /// The largest form that is read.
@@ -62,14 +62,15 @@ pub struct ControlEndpoints {
     detached_changes: Arc<Semaphore>,
     logins: Arc<Semaphore>,
     pub(super) token_waits: Arc<Semaphore>,
+    manual: Option<Arc<Path>>,
 }
 
 impl ControlEndpoints {
-    /// `runtime`: where the control plane runs.
-    pub fn new(control: Control, runtime: Handle) -> Self {
+    /// `runtime`: where the control plane runs. `manual`: its folder, unless it is turned off.
+    pub fn new(control: Control, runtime: Handle, manual: Option<Arc<Path>>) -> Self {
         let [detached_changes, logins, token_waits] =
             [DETACHED_CHANGES_MAX, LOGINS_MAX, TOKEN_WAITS_MAX].map(|max| Arc::new(Semaphore::new(max)));
-        Self { control, runtime, detached_changes, logins, token_waits }
+        Self { control, runtime, detached_changes, logins, token_waits, manual }
     }
 
     /// Waits in the queue of log-ins for which `requestsMax` has no room.
@@ -173,6 +174,11 @@ impl ControlEndpoints {
         let Some(endpoint) = Endpoint::at(exchange.request.path(), routes).filter(|_| is_of_domain) else {
             if is_of_domain && exchange.request.path().starts_with(octelium_control::scim::PREFIX) {
                 return Box::pin(scim::answer(self, proxy, exchange)).await;
+            }
+            if is_of_domain && manual::is_path(exchange.request.path()) {
+                let answer = Box::pin(manual::answer(self.manual.clone(), &exchange.request)).await;
+                exchange.outcome.decision = answer.is_ok().then_some(ANONYMOUS);
+                return answer;
             }
             if is_of_domain {
                 return Box::pin(portal::answer(self, proxy, exchange)).await;

@@ -24,14 +24,14 @@ use tracing::{Instrument, info_span};
 use super::{
     console::Calls,
     control::{ControlEndpoints, FORM_BYTES_MAX, client_of, read_form},
-    playground,
+    manual, playground,
 };
 use crate::telemetry::own;
 
-/// Whether it is a path of the console or of public documentation. Both are there even if no log-in is offered, unless a Service
-/// has the domain.
+/// Whether it is a path of the console, the manual or public documentation. These are there even if no log-in is offered, unless a
+/// Service has the domain.
 pub fn serves_without_login(path: &str, routes: &Routes) -> bool {
-    let is_page = || entrance::is_path(path) || portal::is_public_documentation(path, routes);
+    let is_page = || entrance::is_path(path) || manual::is_path(path) || portal::is_public_documentation(path, routes);
     routes.route(&routes.domain).is_none() && (is_page() || portal::asset(path).is_some())
 }
 

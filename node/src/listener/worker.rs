@@ -18,7 +18,7 @@ use std::{
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use octelium_actors::{Views, rate_limiter::local::LocalLimits};
-use octelium_api::{Reference, name};
+use octelium_api::{Reference, manual, name};
 use octelium_consensus::{SealingKey, spawn::boxed_local};
 use octelium_control::Control;
 use octelium_http1::{Drain, IN_FLIGHT_GRACE, Limits, Pool, PoolLimits};
@@ -105,6 +105,8 @@ pub struct Parts {
     pub control: Control,
     /// The runtime on which the control plane runs.
     pub control_runtime: Handle,
+    /// The folder of the manual, unless that is turned off.
+    pub manual: Option<Arc<std::path::Path>>,
     /// Where records go.
     pub log: LogQueue,
     /// Tells it to hand its records over at once.
@@ -203,7 +205,7 @@ async fn run(
     let in_flight = Rc::new(InFlight::new(parts.views.clone(), parts.view_age.clone(), parts.shutdown.clone()));
     let pool = Pool::new(parts.pool.clone());
     let dialer = Rc::new(Dialer::new(parts.egress.clone()));
-    let control = ControlEndpoints::new(parts.control.clone(), parts.control_runtime.clone());
+    let control = ControlEndpoints::new(parts.control.clone(), parts.control_runtime.clone(), parts.manual.clone());
     let proxy = Rc::new(Proxy {
         views: parts.views.clone(),
         view_age: parts.view_age.clone(),
@@ -234,6 +236,7 @@ async fn run(
         request_timeout: parts.request_timeout,
         built_in: Box::new(control.clone()),
         public_url: parts.control.public_url().into(),
+        errors_url: manual::link(&parts.control.logins().origin(), manual::ERRORS).into(),
         mcp: parts.mcp.clone(),
         conversations: parts.conversations.clone(),
         content: parts.content.clone(),

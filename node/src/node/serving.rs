@@ -229,5 +229,6 @@ fn worker_parts(
         tunnels: sources.tunnels.clone(),
         shutdown,
         request_timeout: config.request_timeout,
+        manual: config.manual.as_deref().map(Into::into),
     }
 }

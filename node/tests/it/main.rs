@@ -39,6 +39,7 @@ mod log_in;
 mod loops;
 #[cfg(feature = "lua")]
 mod lua;
+mod manual;
 mod mcp;
 mod metering;
 mod metrics;

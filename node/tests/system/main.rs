@@ -19,6 +19,7 @@ mod health;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod llm;
+mod manual;
 mod mcp;
 mod notifiers;
 mod people {

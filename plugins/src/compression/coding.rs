@@ -53,7 +53,7 @@ impl Coding {
     }
 
     /// The coding with the highest weight in `Accept-Encoding` (RFC 9110 §12.5.3); among equals, the first that is offered.
-    pub(super) fn accepted(offered: &[Self], request: &Headers) -> Option<Self> {
+    pub fn accepted(offered: &[Self], request: &Headers) -> Option<Self> {
         let weight_of = |is_it: &dyn Fn(&[u8]) -> bool| {
             items(request, "accept-encoding").map(weighted).find(|(name, _)| is_it(name)).map(|(_, weight)| weight)
         };

@@ -34,6 +34,7 @@ use octelium_actors::{
 use octelium_api::{
     Kind,
     control::{ExplainDecisionRequest, ExplainRequestRequest, Explanation},
+    manual,
     team::Role,
 };
 use octelium_consensus::{State, spawn::spawn_blocking};
@@ -210,6 +211,17 @@ pub(crate) async fn request(
     let mut all = explain(inner, reader, explaining).await?;
     all.notes.extend(caveat);
     Ok(all)
+}
+
+/// Adds the link to the section about its error code.
+pub(crate) fn with_manual(inner: &Inner, mut all: Explanation) -> Explanation {
+    if octelium_http::Code::ALL.iter().any(|code| code.text() == all.code)
+        && inner.store.views.routes.load().has_own_pages()
+    {
+        let origin = octelium_tokens::browser::origin_of(&inner.store.domain, &inner.public_url);
+        all.manual_url = manual::error_link(&origin, &all.code);
+    }
+    all
 }
 
 /// Runs `explain` on the present state, on a thread that may block.

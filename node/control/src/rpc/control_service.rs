@@ -658,7 +658,7 @@ serve!(impl ControlService for ControlApi {
         request: Request<api::ExplainDecisionRequest>,
     ) -> Result<Response<api::Explanation>, Status> {
         let actor = actor(&request, SERVICE, "ExplainDecision")?;
-        Ok(Response::new(why::decision(&self.0, &actor, &request).await?))
+        Ok(Response::new(why::with_manual(&self.0, why::decision(&self.0, &actor, &request).await?)))
     }
 
     async fn read_call_content(
@@ -693,7 +693,7 @@ serve!(impl ControlService for ControlApi {
         if let Some(caller) = &mut request.get_mut().caller {
             self.name_user(&actor, &mut caller.user, "", "caller.user")?;
         }
-        Ok(Response::new(why::request(&self.0, &actor, &request).await?))
+        Ok(Response::new(why::with_manual(&self.0, why::request(&self.0, &actor, &request).await?)))
     }
 
     async fn get_cache_stats(

@@ -69,7 +69,8 @@ struct Frame<'a> {
     around: &'a Surroundings,
     navigation: Vec<Entry>,
     version: &'a str,
-    help: &'static str,
+    /// The link to the manual's page about the section.
+    manual: String,
     path: &'a str,
     title: &'a str,
     /// The section, if the page is one of its details.
@@ -96,15 +97,15 @@ impl Console {
 
     /// With 0 seconds, it stays as it is.
     pub(super) fn page_every(&self, update_seconds: u32, title: &str, content: &impl Template) -> Response {
-        let mut sections = self.surroundings.sections.iter().copied();
+        let section = self.surroundings.sections.iter().copied().find(|section| section.path == self.section);
         let frame = Frame {
             around: &self.surroundings,
             navigation: self.surroundings.navigation(self.section),
             version: &assets::VERSION,
-            help: super::help::address(),
+            manual: section.map_or_else(|| octelium_api::manual::PATH.to_owned(), Section::manual_link),
             path: self.section,
             title,
-            parent: sections.find(|section| section.path == self.section && section.label != title),
+            parent: section.filter(|section| section.label != title),
             update_seconds,
             notes: std::mem::take(&mut *self.notes.lock()),
             content: Html::of(content),

@@ -11,11 +11,6 @@ struct Help<'a> {
     version: &'static str,
 }
 
-/// Where *Help* leads from every page. The manual has no public address, so that is a page of the console.
-pub fn address() -> &'static str {
-    "/console/help"
-}
-
 pub(crate) async fn show(console: &Console) -> Outcome {
     let page = Help { sections: &console.surroundings.sections, version: env!("CARGO_PKG_VERSION") };
     Ok(console.page_every(0, "Help", &page))

@@ -13,8 +13,16 @@ pub struct Section {
     pub label: &'static str,
     /// What the page of help says of it.
     pub purpose: &'static str,
+    /// The page of the manual that explains it.
+    pub manual: &'static str,
     /// The page is for those who may call any of these.
     pub methods: &'static [&'static str],
+}
+
+impl Section {
+    pub fn manual_link(&self) -> String {
+        octelium_api::manual::link("", self.manual)
+    }
 }
 
 pub static ALL: &[Section] = &[
@@ -22,24 +30,28 @@ pub static ALL: &[Section] = &[
         path: "/console",
         label: "Overview",
         purpose: "See what needs attention, this month's spending, and the traffic.",
+        manual: "console.md",
         methods: &[GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path],
     },
     Section {
         path: "/console/services",
         label: "Services",
         purpose: "Publish an API or an MCP server, and choose who may use it.",
+        manual: "publish.md",
         methods: &[api::LIST_SERVICE.path],
     },
     Section {
         path: "/console/traffic",
         label: "Traffic",
         purpose: "Find a request by its caller, team, key or outcome, and open it.",
+        manual: "records.md",
         methods: &[api::READ_ACCESS_LOG.path],
     },
     Section {
         path: "/console/tasks",
         label: "Tasks",
         purpose: "Follow one run of an agent, or stop it.",
+        manual: "tasks.md",
         // Every Session may call `ListTasks`, and has its own in the portal.
         methods: &[api::READ_ACCESS_LOG.path, api::LIST_SESSION.path],
     },
@@ -47,12 +59,14 @@ pub static ALL: &[Section] = &[
         path: "/console/why",
         label: "Why",
         purpose: "Paste a request's ID to see which rule decided it.",
+        manual: "why.md",
         methods: &[api::EXPLAIN_DECISION.path],
     },
     Section {
         path: "/console/models",
         label: "Models",
         purpose: "Add providers and models, and see which ones fail.",
+        manual: "models.md",
         methods: &[
             "/octelium.control.v1.ControlService/SummarizeUsage",
             "/octelium.control.v1.ControlService/ListRateLimits",
@@ -63,36 +77,42 @@ pub static ALL: &[Section] = &[
         path: "/console/spending",
         label: "Spending",
         purpose: "See who spent what, set budgets, and download a month as CSV.",
+        manual: "usage.md",
         methods: &[super::spending::SUMMARIZE_USAGE.path],
     },
     Section {
         path: "/console/people",
         label: "Users and Groups",
         purpose: "Invite or lock a person, end a Session, and set up single sign-on.",
+        manual: "login.md",
         methods: &[api::LIST_USER.path, api::LIST_SESSION.path, super::people::LIST_GROUP],
     },
     Section {
         path: "/console/keys",
         label: "Keys",
         purpose: "Create, lock or revoke a key, and see what each has spent.",
+        manual: "access.md",
         methods: &[api::LIST_CREDENTIAL.path],
     },
     Section {
         path: "/console/teams",
         label: "Teams",
         purpose: "See a team's members, models, budget and calls.",
+        manual: "teams.md",
         methods: &[super::profile::team::LIST_NAMESPACE.path],
     },
     Section {
         path: "/console/access",
         label: "Access",
         purpose: "Review who can reach what, and which rights go unused.",
+        manual: "review.md",
         methods: &[super::review::LIST_ACCESS.path],
     },
     Section {
         path: "/console/notifications",
         label: "Notifications",
         purpose: "See what needs attention, and have it sent to you.",
+        manual: "notifications.md",
         // Every Session may call `ListEvents`, so these are for whoever has the Overview, or Notifiers.
         methods: &[super::notifications::LIST_NOTIFIER.path, GET_TRAFFIC.path, api::LIST_SERVICE_HEALTH.path],
     },
@@ -100,6 +120,7 @@ pub static ALL: &[Section] = &[
         path: "/console/resources",
         label: "Resources",
         purpose: "Read or edit any resource, also as YAML.",
+        manual: "changing.md",
         methods: &[
             api::LIST_SERVICE.path,
             api::LIST_USER.path,
@@ -112,12 +133,14 @@ pub static ALL: &[Section] = &[
         path: "/console/cluster",
         label: "Cluster",
         purpose: "Check the nodes, their certificates and their limits.",
+        manual: "cluster.md",
         methods: &[api::GET_CLUSTER.path, api::LIST_CERTIFICATES.path],
     },
     Section {
         path: "/console/changes",
         label: "Changes",
         purpose: "See who changed what, and roll it back.",
+        manual: "changing.md#history",
         methods: &[api::LIST_REVISIONS.path],
     },
 ];

@@ -119,6 +119,7 @@ impl Answer {
         let facts = why::facts(of).into_iter().filter(|(_, text)| !text.is_empty());
         let caveats = why::caveats(of).into_iter().chain(of.notes.iter().take(10).map(|note| ("Note", note.clone())));
         let own = ("This call's page", call::link(&of.decision_id));
+        let manual = (!of.manual_url.is_empty()).then(|| ("This error in the manual", of.manual_url.clone()));
         let mut room = Room(RULES_BYTES_MAX);
         // The last rule decides, so it must not be the one that finds no room.
         let mut rules: Vec<_> = of.rules.iter().rev().map(|rule| Rule::of(rule, &mut room)).collect();
@@ -135,7 +136,7 @@ impl Answer {
                 .filter(|(_, text)| !text.is_empty())
                 .map(|(label, it)| (label, text::sentence(&it)))
                 .collect(),
-            links: [own].into_iter().chain(links(console, of)).collect(),
+            links: [own].into_iter().chain(links(console, of)).chain(manual).collect(),
             rules,
             is_cut: room.0 == 0,
         }

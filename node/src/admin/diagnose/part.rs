@@ -21,7 +21,7 @@ const SERIES_PER_METRIC_MAX: usize = 200;
 const BYTES_MAX: u64 = 32 << 20;
 /// The settings that are shown although they aren't numbers, booleans or durations.
 const SETTINGS: &str = "access_log cluster_address cluster_listen data_dir domain gossip_seeds kubernetes_class kubernetes_pod \
-                        kubernetes_release kubernetes_route_service_type kubernetes_upstream_namespaces listen log metrics_listen \
+                        kubernetes_release kubernetes_route_service_type kubernetes_upstream_namespaces listen log manual metrics_listen \
                         no_proxy otlp_compression otlp_protocol proxy_protocol_from public_url resolve trusted_hops tunnel_address \
                         tunnel_listen tunnel_resolvers";
 

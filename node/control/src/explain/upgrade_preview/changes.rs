@@ -220,7 +220,7 @@ pub const CHANGES: &[Change] = &[
         effect: "With a long `viewAgeMax`, a node's crash ends no calls at other nodes. In a partition, the nodes \
             that are cut off can exceed `maxConcurrent` by their parts, until running calls end.",
         remedy: "",
-        page: "failure-modes.md",
+        page: "details/model-requests.md",
         touches: Resource(|it| it.has(&["maxConcurrent"])),
     },
     Change {
@@ -229,7 +229,7 @@ pub const CHANGES: &[Change] = &[
         effect: "Without a quorum, rules with marks serve where no newer mark matters. So `delete marks` waits, or \
             refuses, for `viewAgeMax` after a node has fallen silent.",
         remedy: "",
-        page: "failure-modes.md",
+        page: "details/approvals.md",
         touches: Resource(|it| it.has(&["mark"])),
     },
     Change {
