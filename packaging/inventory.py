@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import crates
+import manual
 from scripts.common import REPOSITORY, Failure, expect, run
 from scripts.image import version
 
@@ -209,12 +210,22 @@ def sbom_entry(component: Component) -> dict[str, Any]:
     return entry
 
 
-def of_programs(programs: list[Path]) -> Inventory:
-    """Returns the inventory of Linux programs that were built together from this source."""
-    expect(shutil.which("cargo"), "there is no cargo, which finds the licenses of the crates: install Rust")
+def of_programs(programs: list[Path]) -> Inventory | None:
+    """Returns the inventory of Linux programs that were built together from this source. A machine that only packs has none."""
+    if not shutil.which("cargo"):
+        print("skipped: the manual, the SBOM and the crates' notices need Rust, so don't distribute these files")
+        return None
     graph = crates.resolve(sorted(set(crates.PROGRAMS.values())))
     for program in programs:
         if listed := crates.embedded(program):
             different = sorted({crate.name for crate in set(listed) ^ set(crates.linked(graph, crates.PROGRAMS[program.name]))})
             expect(not different, f"{program} and this source differ in the crates {', '.join(different)}: build it again")
     return Inventory(graph)
+
+
+def documents(contents: Inventory | None) -> dict[str, bytes]:
+    """Returns the notices and the manual, by their paths below the prefix of an installation."""
+    if not contents:
+        licenses = [REPOSITORY / "LICENSE", *sorted(REPOSITORY.glob("api/catalog/LICENSE.*"))]
+        return {"share/doc/octelium/copyright": b"\n".join(path.read_bytes() for path in licenses)}
+    return {f"share/doc/octelium/{name}": content for name, content in contents.notices().items()} | manual.files()

@@ -1,4 +1,4 @@
-"""What the gateway's image holds: both programs, the shared libraries that they need, CA roots, and the notices of all these."""
+"""What the gateway's image holds: both programs, the shared libraries that they need, CA roots, the notices of all these, and the manual."""
 
 import json
 import re
@@ -91,8 +91,8 @@ def system_notices(paths):
     return files
 
 
-def layer(binaries, notices=None):
-    """`notices` maps the names of the programs' notices to their content. Only tests leave them out."""
+def layer(binaries, documents=None):
+    """`documents` has the programs' notices and the manual, by their paths below /usr. Only tests leave them out."""
     files = {
         "/etc/passwd": f"octelium:x:{oci.USER}:{oci.USER}::{HOME}:/sbin/nologin\n".encode(),
         "/etc/group": f"octelium:x:{oci.USER}:\n".encode(),
@@ -116,8 +116,8 @@ def layer(binaries, notices=None):
         place = libc.with_name(path.name) if libc and not path.name.startswith("ld-") else path
         files[str(place)] = path.read_bytes()
 
-    if notices:
-        files |= {f"/usr/share/doc/octelium/{name}": content for name, content in notices.items()}
+    if documents:
+        files |= {f"/usr/{name}": content for name, content in documents.items()}
         files |= system_notices({*shared, MOZILLA_ROOTS})
     return oci.tar(files, user_directories=[DATA, HOME])
 
