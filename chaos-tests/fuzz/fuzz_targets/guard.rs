@@ -17,6 +17,8 @@ use octelium_llm::{
     json::{self, Json},
 };
 
+const IMPORTED_KEY: &str = "imported-0123456789.ab";
+
 fuzz_target!(|input: &[u8]| {
     let is_json = json::check(input).is_ok();
     for shape in
@@ -38,6 +40,11 @@ fuzz_target!(|input: &[u8]| {
         let whole = scanner().text(text).ok().flatten().unwrap_or_else(|| text.to_owned());
         assert_eq!(in_pieces(text, "text", 1), Ok(whole));
         assert_eq!(in_pieces(text, "partial_json", 1), in_pieces(text, "partial_json", usize::MAX));
+
+        // Nothing before an imported key hides it.
+        let end = format!(" {IMPORTED_KEY} ");
+        let redacted = scanner().text(&format!("{text}{end}"));
+        assert!(!redacted.is_ok_and(|redacted| redacted.is_none_or(|redacted| redacted.ends_with(&end))));
     }
 });
 
@@ -76,7 +83,9 @@ fn scanner() -> Scanner {
         let own = [(Matcher::Regex("<.{0,9}?>|é+$"), Action::Replace), (Matcher::Regex(r"(?-u:\b)ab+"), Action::Strip)];
         Arc::new(Patterns::new(&own.into_iter().chain(built_in).collect::<Vec<_>>()).expect("they are valid"))
     });
-    Scanner::new(PATTERNS.clone(), ["\"\\".into()].into())
+    let mut scanner = Scanner::new(PATTERNS.clone(), ["\"\\".into()].into());
+    scanner.find_imported_keys(|word| word == IMPORTED_KEY);
+    scanner
 }
 
 fn sift(framing: Framing, input: &[u8], size: usize, out: &mut Vec<Event>) -> Result<(), Error> {

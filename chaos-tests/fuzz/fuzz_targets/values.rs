@@ -10,6 +10,8 @@ mod access;
 mod bucket;
 #[path = "values/formats.rs"]
 mod formats;
+#[path = "values/keys.rs"]
+mod keys;
 #[path = "values/messages.rs"]
 mod messages;
 #[path = "values/models.rs"]
@@ -63,15 +65,18 @@ fuzz_target!(|input: &[u8]| {
         b"bucket" => bucket::error(rest),
         b"certificate" => access::certificate(rest),
         b"digest" => settings::digest(one),
+        b"duration" => settings::duration(one),
         b"error" => llm::diagnosis::check(first, second),
         b"etag" => messages::entity_tags(one),
         b"hosts" => access::hosts(one, other),
         b"journal" => formats::journal(rest),
         b"key" => settings::key_rules(one),
+        b"keys" => keys::table(one),
         b"list" => texts::list(one),
         b"models" => models::list(first),
         b"overrides" => models::overrides(one, second),
         b"owned" => access::owned_id(one, other),
+        b"passed" => models::passed_route(one, other),
         b"path" => messages::path(one, other),
         b"pattern" => texts::pattern(one, other),
         b"proxy" => formats::proxy(rest),
@@ -79,6 +84,7 @@ fuzz_target!(|input: &[u8]| {
         b"rate" => settings::rate(one),
         b"rego" => texts::rego(one, other),
         b"retry" => messages::retry_after(first),
+        b"sniff" => messages::sniff(rest),
         b"sts" => formats::sts(one),
         b"urls" => messages::urls(one),
         b"variables" => settings::variables(one),

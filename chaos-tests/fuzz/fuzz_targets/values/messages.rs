@@ -3,11 +3,16 @@
 #[path = "../../../../plugins/src/lua/library/target.rs"]
 mod target;
 
-use std::time::Duration;
+use std::{
+    pin::pin,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
 
-use http::{Method, header::IF_MATCH};
+use bytes::Bytes;
+use http::{Method, StatusCode, header::IF_MATCH};
 use octelium_api::core::service::spec::config::http::Path;
-use octelium_http::{Headers, urls};
+use octelium_http::{Body, Headers, Response, Sniffed, urls};
 use octelium_plugins::{
     compression::KnownTags,
     path::{PathRewrite, rewrite},
@@ -72,4 +77,25 @@ pub fn retry_after(value: &[u8]) {
     if let Some(seconds) = str::from_utf8(value).ok().and_then(|text| text.parse::<u32>().ok()) {
         assert_eq!(pause, Some(Duration::from_secs(seconds.into())));
     }
+}
+
+/// Where the network cuts a body changes neither its type nor what the caller gets.
+pub fn sniff(bytes: &[u8]) {
+    // Beyond the limit, the cuts do decide how much is seen.
+    let bytes = &bytes[..bytes.len().min(1024)];
+    let read = |size: usize| {
+        let pieces = bytes.chunks(size).rev().map(Bytes::copy_from_slice);
+        let body = pieces.fold(Body::empty(), |rest, piece| Body::prefixed(piece, rest));
+        let mut response = Response { body, ..Response::new(StatusCode::OK) };
+        let reading = async {
+            response.sniff_type(Sniffed::media_type).await;
+            assert_eq!(response.body.collect(usize::MAX).await.ok().as_deref(), Some(bytes));
+            response.headers.get("content-type").map(<[u8]>::to_vec)
+        };
+        let Poll::Ready(media_type) = pin!(reading).poll(&mut Context::from_waker(Waker::noop())) else {
+            panic!("it waits although the body is in memory")
+        };
+        media_type
+    };
+    assert_eq!(read(1 + bytes.len() / 32), read(usize::MAX));
 }

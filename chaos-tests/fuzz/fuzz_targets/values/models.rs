@@ -1,5 +1,6 @@
-//! The changes that operators make to requests for models, and providers' lists of models.
+//! The changes that operators make to requests for models, the routes that they pass, and providers' lists of models.
 
+use octelium_api::llm::passed;
 use octelium_llm::{
     Overrides, Prompt, Protocol, Recognized,
     amend::{self, Amendment, Choice, Decision, Filter, Message, Mode, Pattern, Position, Role, Selector, Step, Tools},
@@ -68,5 +69,18 @@ pub fn list(body: &[u8]) {
         let names = |body: &[u8]| list::read(protocol, body).map(|(name, _)| name).collect::<Vec<_>>();
         let entries: Vec<Value> = names(body).iter().map(|name| list::entry(protocol, name)).collect();
         assert_eq!(names(list::page(protocol, &entries).to_string().as_bytes()), names(body));
+    }
+}
+
+/// A route that an operator passes takes no path that a provider could read as another. A model's name is escaped anew.
+pub fn passed_route(route: &str, path: &str) {
+    let Ok(passed) = route.parse::<passed::Route>() else { return };
+    let (method, own) = route.split_once(' ').expect("it has a method");
+    assert!(passed.find(method, &own.replace('*', "a")).is_some());
+
+    if passed.find(method, path) == Some("") {
+        assert!(path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.:".contains(&byte)), "{path}");
+        assert!(!path.contains("//") && !path.contains("/."), "{path}");
+        assert!(!path.to_ascii_lowercase().starts_with("/v1/files/"), "{path}");
     }
 }

@@ -1,9 +1,9 @@
-//! Scopes and digests of keys, rates, and texts with variables.
+//! Scopes and digests of keys, rates, durations, and texts with variables.
 
 use octelium_api::{
     Kind, compose,
     core::Credential,
-    imported_key,
+    duration, imported_key,
     long_form::rate_limit,
     manifest,
     response_text::{self, Part},
@@ -31,6 +31,14 @@ pub fn digest(text: &str) {
 
 pub fn rate(text: &str) {
     assert!(rate_limit::parse(text).ok().is_none_or(|rate| rate.limit > 0));
+}
+
+/// The text that is suggested for a duration has its length, and older nodes can read it.
+pub fn duration(text: &str) {
+    let Some(time) = duration::parse(text) else { return };
+    let written = duration::text(time);
+    assert_eq!(duration::parse(&written), Some(time));
+    assert!(!duration::has_years(&written), "{written}");
 }
 
 /// Doubling each `$` makes any text stand for itself.
