@@ -171,6 +171,7 @@ mod quickstart_ai;
 mod regions;
 mod replay {
     mod handover;
+    mod metering;
     mod people_and_models;
     mod records_and_tasks;
     mod scopes;

@@ -1,6 +1,6 @@
 //! Goes back to the time of a release's data, and compares what commands print with what they printed then.
 
-use std::{env, fs, path::Path};
+use std::{env, fs, path::Path, process::Output};
 
 use octelium_node::node::Node;
 use serde_json::Value;
@@ -37,11 +37,16 @@ pub fn copy_of_log(data: &Path, has_snapshot: bool) -> TempDir {
 }
 
 /// Runs `octeliumctl` with this process's clock.
-pub async fn ctl(node: &Node, home: &Path, arguments: &[&str]) -> String {
+pub async fn try_ctl(node: &Node, home: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(client_program("octeliumctl").unwrap());
     command.args(arguments).env("OCTELIUM_DOMAIN", DOMAIN).env("OCTELIUM_HOME", home).env("NO_PROXY", "*");
     command.env("OCTELIUM_ADDRESS", node.addresses[1].address.to_string()).env("OCTELIUM_CA_FILE", &node.ca_file);
-    let output = command.env("OCTELIUM_BACKUP_PASSPHRASE", "correct horse battery staple").output().await.unwrap();
+    command.env("OCTELIUM_BACKUP_PASSPHRASE", "correct horse battery staple").output().await.unwrap()
+}
+
+/// What `octeliumctl` prints. It must succeed.
+pub async fn ctl(node: &Node, home: &Path, arguments: &[&str]) -> String {
+    let output = try_ctl(node, home, arguments).await;
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
