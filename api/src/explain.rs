@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
-use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind as Type, MessageDescriptor};
+use prost_reflect::{EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind as Type, MessageDescriptor};
 
 use crate::{
     Kind,
@@ -247,12 +247,16 @@ pub fn alternatives(field: &FieldDescriptor) -> Vec<String> {
 
 /// The values of an enum, without those that only mean "not set".
 fn enum_values(choices: &EnumDescriptor) -> Vec<EnumValue> {
-    let values = choices.values().map(|value| EnumValue {
+    // The event PRICE_UNKNOWN is a real value.
+    let is_unset = |value: &EnumValueDescriptor| {
+        value.number() == 0 && (value.name().ends_with("UNSET") || value.name().contains("UNKNOWN"))
+    };
+    let values = choices.values().filter(|value| !is_unset(value)).map(|value| EnumValue {
         name: descriptor::value_name(&value).to_owned(),
         text: text(&format!("{}.{}", choices.full_name(), value.name())).to_owned(),
         unsupported: value_not_served(choices, value.number()),
     });
-    values.filter(|value| !value.name.ends_with("UNSET") && !value.name.contains("UNKNOWN")).collect()
+    values.collect()
 }
 
 #[cfg(test)]

@@ -153,3 +153,12 @@ fn every_member_is_explained() {
     }
     assert!(count > 300, "{count}");
 }
+
+#[test]
+fn only_the_value_for_nothing_is_left_out() {
+    let names: Vec<_> = explanation("Notifier.spec.events").values.into_iter().map(|value| value.name).collect();
+    assert!(
+        names.iter().any(|name| name == "PRICE_UNKNOWN") && !names.iter().any(|name| name.ends_with("UNSET")),
+        "{names:?}"
+    );
+}
