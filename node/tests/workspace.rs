@@ -5,6 +5,7 @@
 mod workspace {
     mod fields;
     mod formats;
+    mod schema;
     mod tiers;
     mod uses;
 }
@@ -54,6 +55,7 @@ const ROOMS: [(&str, &[&str]); 42] = [
             "a2a",
             "actors",
             "api",
+            "bill",
             "consensus",
             "control",
             "files",
@@ -64,7 +66,9 @@ const ROOMS: [(&str, &[&str]); 42] = [
             "http2",
             "llm",
             "login",
+            "markdown",
             "mcp",
+            "nouns",
             "openapi",
             "platform",
             "plugins",
