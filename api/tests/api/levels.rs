@@ -13,7 +13,7 @@ use octelium_api::{
 use prost_reflect::{Kind as Type, MessageDescriptor};
 
 /// The level of the last release, and what it served. Raise the first and write the second with `UPDATE=1` only for a release.
-const RELEASED: (Level, &str) = (Level::AGENTS, "tests/cases/served.txt");
+const RELEASED: (Level, &str) = (Level::MODEL_TRACES, "tests/cases/served.txt");
 
 /// The kinds, fields and values that this program stores without a level above the release's, by their parent's name.
 struct Unguarded<F> {

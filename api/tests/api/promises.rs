@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write as _, path::Path};
 use octelium_api::descriptor;
 use prost_reflect::{Cardinality, FieldDescriptor, Kind};
 
-/// Each message, enum and method of version 0.6.0 with its parts, one a line. `UPDATE=1` writes it: for a release alone, and never to
+/// Each message, enum and method of version 0.7.0 with its parts, one a line. `UPDATE=1` writes it: for a release alone, and never to
 /// make a change pass.
 const RELEASED: &str = "tests/cases/released.txt";
 

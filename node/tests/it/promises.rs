@@ -12,7 +12,7 @@ use crate::support::{
     soon,
 };
 
-/// The surface of the releases up to 0.6.0, one a line. `UPDATE=1` writes it: for a release alone, and never to make a change pass.
+/// The surface of the releases up to 0.7.0, one a line. `UPDATE=1` writes it: for a release alone, and never to make a change pass.
 const RELEASED: &str = "tests/it/promises.txt";
 
 fn is_update() -> bool {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use super::metrics;
 use crate::protocol::observe;
 
-/// Those of release 0.6.0, a line for each label. `UPDATE=1` writes it: only for a release, and never to make a change pass.
+/// Those of release 0.7.0, a line for each label. `UPDATE=1` writes it: only for a release, and never to make a change pass.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/observe/telemetry/promises.txt");
 
 #[test]
