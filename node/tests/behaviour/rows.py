@@ -6,6 +6,8 @@ import re
 
 # Response headers that carry an address, or say what the gateway did.
 RESPONSE_HEADERS = re.compile(r"location|content-location|link|set-cookie|access-control-.*|x-octelium-dropped")
+# It only repeats the error's code.
+HELP_LINK = re.compile(r'<https://gateway\.test/manual/errors\.html#\w+>; rel="help"')
 
 # What differs between two runs, or between two recordings.
 RANDOM = [
@@ -51,7 +53,7 @@ def normalize(line, users):
 def of_response(response):
     yield f"status {response.status} {response.headers.get('x-octelium-error', '')}"
     for name, value in response.headers.items():
-        if RESPONSE_HEADERS.fullmatch(name.lower()):
+        if RESPONSE_HEADERS.fullmatch(name.lower()) and not HELP_LINK.fullmatch(value):
             yield f"< {name.lower()}: {value}"
 
     if response.status == 101:
