@@ -69,9 +69,6 @@ const FILES: [(&str, &str); 4] = [
     ("docs/quickstart/5-shop.yaml", include_str!("../../docs/quickstart/5-shop.yaml")),
 ];
 
-/// Scripts wait for this line.
-const LAST_LINE: &str = "Ctrl-C stops the node. The next start keeps your changes.";
-
 /// Like `println!`, but a closed pipe doesn't stop the node.
 macro_rules! say {
     ($($text:tt)*) => {
@@ -148,8 +145,7 @@ async fn start_and_explain(mut options: Options) -> Result<Vec<Node>> {
     let client = client(node, &home).await?;
     let login = login::explain(node, &home, port)
         + &login::offer_personal_keys(node)
-        + &Box::pin(console::explain(node, &config.data_dir)).await
-        + &explain_manual(&config, port);
+        + &Box::pin(console::explain(node, &config.data_dir)).await;
     if options.ai {
         let screen = Box::pin(ai::start(node, &config, &home, options.ai_url.as_deref())).await?;
         explain_ai(&config, &home, &screen, &login, made.is_some());
@@ -439,7 +435,7 @@ Paste in another terminal, in this directory:
         ),
         None => say!("  # the OAuth2 Credential {CREDENTIAL} is gone, and with it the client that got tokens here"),
     }
-    say!("\n{login}{LAST_LINE}");
+    say!("\n{login}{}", last_line(config));
 }
 
 fn explain_ai(config: &Config, home: &Path, screen: &ai::Screen, login: &str, is_new: bool) {
@@ -449,7 +445,8 @@ fn explain_ai(config: &Config, home: &Path, screen: &ai::Screen, login: &str, is
 {summary}
 Paste in another terminal, in this directory:
   export OCTELIUM_HOME={home}{program}
-{commands}{login}{LAST_LINE}",
+{commands}{login}{last}",
+        last = last_line(config),
         made = if is_new { "Created a cluster in" } else { "Started with the existing data in" },
         data = config.data_dir.display(),
         home = home.display(),
@@ -457,13 +454,13 @@ Paste in another terminal, in this directory:
     );
 }
 
-/// Where the manual is, as a comment.
-fn explain_manual(config: &Config, port: u16) -> String {
-    if config.manual.as_deref().is_some_and(octelium_files::manual::is_in) {
-        format!("  # the manual is at https://{DOMAIN}:{port}{}\n", octelium_api::manual::PATH)
-    } else {
-        "  # the manual is in the folder docs/src of the source, and starts with SUMMARY.md\n".to_owned()
-    }
+/// Scripts wait for the start of this line.
+fn last_line(config: &Config) -> String {
+    let manual = match config.manual.as_deref().is_some_and(octelium_files::manual::is_in) {
+        true => octelium_api::manual::link(&config.public_url, ""),
+        false => "docs/src/SUMMARY.md in the source".to_owned(),
+    };
+    format!("Ctrl-C stops the node. The next start keeps your changes. Manual: {manual}")
 }
 
 /// Lines that make `octeliumctl` available, unless the PATH has it already.
