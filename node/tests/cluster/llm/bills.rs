@@ -68,7 +68,7 @@ async fn the_last_month_is_compared_by_day_and_model() {
     gateway.nodes[0].restart().await;
 
     for day in days.start() + 11..days.start() + 21 {
-        biller.add(Served { day: day.into(), ..Served::new("claude-opus-5", [16_200_000, 0, 0, 0]) });
+        biller.add(Served { day: day.into(), requests: 8_100, ..Served::new("claude-opus-5", [16_200_000, 0, 0, 0]) });
     }
     let Some(ctl) = Ctl::new(&gateway).await else { return };
     let began = Instant::now();
