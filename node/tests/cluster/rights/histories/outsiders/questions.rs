@@ -40,6 +40,8 @@ pub const CONSOLE_PAGES: &[&str] = &[
 ];
 
 const COLUMNS: [&str; 10] = ["day", "month", "service", "user", "group", "payer", "team", "key", "model", "provider"];
+/// A summary covers a minute by default, so on a slow machine the first calls would leave it.
+const WHOLE_TEST_MILLIS: u32 = 3_600_000;
 /// Usage and records have these filters.
 const FILTERS: [(&str, &str); 13] = [
     ("user", "zed-alice"),
@@ -84,7 +86,7 @@ fn about_reports(dice: &mut Dice) -> [Question; 3] {
     let (name, value) = dice.pick(&FILTERS);
     let records = of_records(json!({ name: value, "whose": whose, "denied": dice.below(4) == 0 }));
     // Without a model, the sums would count the questions that were denied.
-    let mut filter = json!({ "model": "*", "whose": whose, "view": "TRAFFIC" });
+    let mut filter = json!({ "model": "*", "whose": whose, "view": "TRAFFIC", "sinceMilliseconds": WHOLE_TEST_MILLIS });
     filter[name] = value.into();
     [(control("SummarizeUsage"), usage), records, (control("SummarizeAccessLog"), json!({ "filter": filter }))]
 }
@@ -99,7 +101,10 @@ pub fn all(dice: &mut Dice) -> Vec<Question> {
     let strangers = ["zed-alice@example.com", "zed-lea@example.com"];
     let fixed = [
         ("SummarizeUsage", json!({ "by": COLUMNS, "whose": "VISIBLE" })),
-        ("SummarizeAccessLog", json!({ "filter": { "model": "*", "whose": "VISIBLE" } })),
+        (
+            "SummarizeAccessLog",
+            json!({ "filter": { "model": "*", "whose": "VISIBLE", "sinceMilliseconds": WHOLE_TEST_MILLIS } }),
+        ),
         ("ReadAccessLog", json!({ "limit": 2, "filter": { "service": "ai", "whose": "VISIBLE" } })),
         ("ReadAccessLog", json!({ "limit": 100, "text": "zed-", "filter": { "whose": "VISIBLE" } })),
         ("ExplainDecision", json!({})),
