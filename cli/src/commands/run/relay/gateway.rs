@@ -16,7 +16,7 @@ use rustls_pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::TcpStream,
-    task::JoinSet,
+    task::{JoinSet, yield_now},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_rustls::TlsConnector;
@@ -116,6 +116,9 @@ impl Client {
         to: &Arc<Gateway>,
         mut request: Request<Incoming>,
     ) -> anyhow::Result<Response<Incoming>> {
+        // The runtime polls its sockets before it resumes this task. Otherwise a request could be written to a connection that
+        // the gateway has already closed, and a streamed body can't be sent again.
+        yield_now().await;
         if let Some((gateway, sender)) = &mut self.open
             && Arc::ptr_eq(gateway, to)
             && sender.ready().await.is_ok()
