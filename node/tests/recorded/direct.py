@@ -17,6 +17,8 @@ from rules import Json
 Outcomes = Iterator[tuple[Recording, Outcome]]
 # A common word, so that the guard has to rewrite many requests and responses. No name in a protocol has it.
 WORD = "Paris"
+# The member with which the gateway turns a router's prompt caching on.
+CACHE_SWITCHES = {"openrouter": ("cache_control", {"type": "ephemeral"}), "vercel": ("providerOptions", {"gateway": {"caching": "auto"}})}
 STRING = re.compile(rb'("(?:[^"\\\n]|\\.)*+")')
 OWNED = re.compile(rb'"[a-z]+[_-]-[\w-]{24,}"')
 # How OpenAI's and Anthropic's IDs and encrypted contents look, in whichever member.
@@ -46,6 +48,8 @@ def without_documented_changes(recording: Recording, body: Json) -> Json:
         changed |= {"model", "anthropic_version"}
     if body.get("tools") == [] and recording.request.path.endswith("/chat/completions"):
         body = {key: value for key, value in body.items() if key != "tools"}
+    if (switch := CACHE_SWITCHES.get(recording.provider)) and body.get(switch[0]) == switch[1]:
+        changed.add(switch[0])
     body = {key: value for key, value in body.items() if key not in changed}
     if recording.protocol == "GEMINI" and "model" in body:
         body["model"] = body["model"].removeprefix("models/")
