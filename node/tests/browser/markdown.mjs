@@ -45,7 +45,10 @@ const browser = await launch(true);
 const dev = await person(browser, await ctl("invite", "dev"));
 await dev.open("/playground");
 const requests = [];
-dev.page.on("request", (request) => requests.push(`${request.method()} ${request.url()}`));
+dev.page.on("request", (request) => {
+  // The whole Chromium fetches the page's icon whenever it likes.
+  if (request.url() !== `${PORTAL}/assets/icon.svg`) requests.push(`${request.method()} ${request.url()}`);
+});
 const said = dev.page.locator("#turns .said").last();
 const pieces = (text, length = 3) => text.match(new RegExp(`.{1,${length}}`, "gsu"));
 
@@ -81,7 +84,7 @@ await step("HTML stays text, images aren't loaded, and links show where they lea
     `<meta http-equiv="refresh" content="0; url=${ELSEWHERE}/c"><svg onload="window.ran = 1">`,
   ];
   const markdown = [
-    `![chart](${ELSEWHERE}/d) ![own](/assets/icon.svg) ![data](data:image/svg+xml,x) ![far][far]`,
+    `![chart](${ELSEWHERE}/d) ![own](/assets/console.svg) ![data](data:image/svg+xml,x) ![far][far]`,
     "[a](javascript:window.ran=1) [b](JaVa&#9;Script:x) [c](data:text/html,x) [d](/logout) [e](//a.test) [f](https://bank.test@a.test) [g](http://[)",
     `[https://bank.test](${ELSEWHERE}/e "title") [![badge](${ELSEWHERE}/f)](${ELSEWHERE}/g) <${ELSEWHERE}/h> [look-alike](https://\u0430.test)`,
     `[far]: ${ELSEWHERE}/i`,
