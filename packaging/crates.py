@@ -3,7 +3,6 @@
 The list has cargo-auditable's format, which scanners such as Syft read. That tool asks `cargo metadata`, which adds the features of the
 whole workspace and of its tests, so it would name crates that aren't linked. `cargo tree` resolves as a build does.
 """
-# mypy: disable-error-code=import-not-found
 
 import json
 import re

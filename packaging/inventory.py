@@ -1,5 +1,4 @@
 """What others wrote in the programs: as a CycloneDX SBOM, and as the notices that their licenses demand."""
-# mypy: disable-error-code=import-not-found
 
 import json
 import os
