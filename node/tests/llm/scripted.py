@@ -128,7 +128,9 @@ class Scripted(Provider):
 
 
 def last_text(message: Json) -> str:
-    return blocks(message.get("content") or message.get("parts"))[-1].get("text", "")
+    # In Converse, a cache mark is a block of its own, which the model doesn't see.
+    content = [block for block in blocks(message.get("content") or message.get("parts")) if "cachePoint" not in block]
+    return content[-1].get("text", "")
 
 
 def offered(definitions: Any) -> dict[str, Json]:
