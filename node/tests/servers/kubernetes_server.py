@@ -47,6 +47,16 @@ def start(home: Path) -> Iterator[Server]:
         yield Server(int(url.rpartition(":")[2]), f"Bearer {token}", "/openapi/v2", (state / "ca.crt").read_text())
 
 
+def with_quoted_quantities(value: Any, name: str = "") -> Any:
+    """The client's models take a quantity only as a string, although the server also takes a number."""
+    if isinstance(value, list):
+        return [with_quoted_quantities(item) for item in value]
+    if isinstance(value, dict):
+        are_quantities = name in ("limits", "requests", "max", "hard")
+        return {key: str(item) if are_quantities else with_quoted_quantities(item, key) for key, item in value.items()}
+    return value
+
+
 def manage(api: Any, body: dict[str, Any]) -> None:
     """Takes an object through all that the client can do with its kind."""
     noun, name, scope = re.sub(r"(?<!^)(?=[A-Z])", "_", body["kind"]).lower(), body["metadata"]["name"], {}
@@ -79,12 +89,17 @@ def work(url: str, key: str) -> None:
     client.VersionApi(session).get_code()
     client.CoreApi(session).get_api_versions()
     client.ApisApi(session).get_api_versions()
+    resources = dynamic.DynamicClient(session, cache_file="discovery.json").resources
     for api_version, kinds in yaml.safe_load((HERE / "kubernetes_objects.yaml").read_text()).items():
         group, _, version = api_version.rpartition("/")
         api = getattr(client, f"{(group.removesuffix('.k8s.io') or 'core').title().replace('.', '')}{version.title()}Api")(session)
         api.get_api_resources()
         for kind, body in kinds.items():
-            manage(api, {"apiVersion": api_version, "kind": kind, "metadata": {"name": "shop"}} | body)
+            manifest = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "shop"}} | body
+            # Only the dynamic client sends it as it is written, with its nulls and with numbers as quantities.
+            resource = resources.get(api_version=api_version, kind=kind)
+            resource.create(body=manifest, namespace="default" if resource.namespaced else None, dry_run="All")
+            manage(api, with_quoted_quantities(manifest))
 
     core = client.CoreV1Api(session)
     core.list_namespace(limit=1, _continue=core.list_namespace(limit=1).metadata._continue)
@@ -93,7 +108,7 @@ def work(url: str, key: str) -> None:
     client.RbacAuthorizationV1Api(session).read_cluster_role("system:basic-user")
     client.AuthorizationV1Api(session).create_self_subject_access_review({"spec": {"resourceAttributes": {"verb": "get"}}})
     client.AuthenticationV1Api(session).create_self_subject_review({})
-    maps = dynamic.DynamicClient(session, cache_file="discovery.json").resources.get(api_version="v1", kind="ConfigMap")
+    maps = resources.get(api_version="v1", kind="ConfigMap")
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied", "namespace": "default"}}
     maps.server_side_apply(body=body, field_manager="test", force_conflicts=True)
     maps.patch(body=body | {"data": {"a": "1"}}, content_type="application/merge-patch+json")
