@@ -55,6 +55,9 @@ def encoded(container: str, codec: str, rate: int, out: io.BytesIO) -> bytes:
     options = {"movflags": "empty_moov", "frag_duration": "1000000"} if is_fragmented else {}
     with av.open(out, "w", container, options=options) as file:
         stream = file.add_stream(codec, rate=rate, options={"strict": "experimental"})
+        if (codec, rate) == ("libmp3lame", 44100):
+            # At a higher bit rate, PyAV 19 fails when it flushes this encoder.
+            stream.bit_rate = 64000
         for second in range(SECONDS):
             frame = av.AudioFrame(format="s16", layout="mono", samples=rate)
             frame.planes[0].update(tone if second % 3 else bytes(len(tone)))
