@@ -74,7 +74,8 @@ impl Timeline {
             if let Some(bytes) = received_bytes.clone() {
                 tap(body, move |piece, _| bytes.set(bytes.get() + piece.len() as u64));
             }
-            let (started, is_traced) = (Instant::now(), options.model_traces);
+            let started = Instant::now();
+            let is_traced = options.model_traces;
             Rc::new(Times { started, is_traced, responded: Cell::new(None), steps: RefCell::default(), received_bytes })
         }))
     }
