@@ -113,7 +113,7 @@ def main() -> int:
     arguments = parser.parse_args()
 
     resolve = socket.getaddrinfo
-    socket.getaddrinfo = lambda host, *more: resolve("127.0.0.1" if host == HOST else host, *more)
+    socket.getaddrinfo = lambda host, *more, **named: resolve("127.0.0.1" if host == HOST else host, *more, **named)
     with tempfile.TemporaryDirectory() as scratch:
         home = (arguments.keep or Path(scratch)).absolute()
         with calls.serving(redirect(installation.CONFIG, home)) as mock, Gateway.start(arguments.programs) as gateway:
