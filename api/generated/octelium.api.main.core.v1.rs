@@ -366,7 +366,7 @@ impl ::prost::Name for Namespace {
 /// A Policy that is written where it is used and can't be used elsewhere.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InlinePolicy {
-    /// Shown in access logs when one of its rules decides. A plain name; needs not be unique.
+    /// Shown in access logs when one of its rules decides. A plain name, which needn't be unique.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// The rules. Required.
@@ -508,7 +508,8 @@ pub mod user {
                 "/octelium.api.main.core.v1.User.Spec.Authentication".into()
             }
         }
-        /// Lives, number and first state of the User's Sessions. What isn't set here is taken from the ClusterConfig.
+        /// The lifetimes, number and initial state of the User's Sessions. What isn't set here is taken from the
+        /// ClusterConfig.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
         pub struct Session {
             /// How long new CLIENT Sessions live. Default: 21 hours for HUMAN, 90 days for WORKLOAD Users. At least 1
@@ -587,7 +588,7 @@ pub mod user {
                 "/octelium.api.main.core.v1.User.Spec.Info".into()
             }
         }
-        /// Who stands behind a User.
+        /// Whether a User is a person or a program.
         #[derive(
             Clone,
             Copy,
@@ -907,7 +908,7 @@ pub mod service {
         /// Protocol that the gateway speaks with callers. Default: HTTP with `upstream` or `routes`.
         #[prost(enumeration = "spec::Mode", tag = "2")]
         pub mode: i32,
-        /// Policies for every request to the Service. Without any that allows, nobody is let in.
+        /// Policies for every request to the Service. Unless the Service has `allow`, one of them must allow the request.
         #[prost(message, optional, tag = "3")]
         pub authorization: ::core::option::Option<spec::Authorization>,
         /// How requests are served, unless `dynamicConfig` chooses otherwise.
@@ -960,7 +961,7 @@ pub mod service {
         /// Upstreams and callers by path. The longest match wins. Implies `isPublic`. At most 64. Since level 18.
         #[prost(message, repeated, tag = "10006")]
         pub routes: ::prost::alloc::vec::Vec<spec::PathRoute>,
-        /// What binds whoever gets in. It admits nobody. At most 100. Since level 20.
+        /// Restrictions for the callers who are admitted. They admit nobody. At most 100. Since level 20.
         #[prost(message, repeated, tag = "10007")]
         pub require: ::prost::alloc::vec::Vec<super::Requirement>,
         /// Holds `upstream` if that is a list. At most 100. Since level 24.
@@ -1163,7 +1164,8 @@ pub mod service {
             /// Who alone may call it. Default: the callers of the enclosing route, or of the Service.
             #[prost(message, optional, tag = "3")]
             pub allow: ::core::option::Option<Allow>,
-            /// What binds its callers, beside the requirements of the enclosing routes and the Service. At most 100. Since level 20.
+            /// Restrictions for its callers, beside the requirements of the enclosing routes and the Service. At most 100. Since
+            /// level 20.
             #[prost(message, repeated, tag = "4")]
             pub require: ::prost::alloc::vec::Vec<super::super::Requirement>,
             /// Holds `upstream` if that is a list. At most 100. Since level 24.
@@ -1299,8 +1301,8 @@ pub mod service {
             /// Where requests go.
             #[prost(message, optional, tag = "3")]
             pub upstream: ::core::option::Option<config::Upstream>,
-            /// Name of the configuration that this one is laid over: what is set here wins, messages are merged, lists are
-            /// joined with the parent's first. One level only; never on `spec.config`.
+            /// Name of the configuration that this one extends: what is set here wins, messages are merged, lists are joined
+            /// with the parent's first. One level only; never on `spec.config`.
             #[prost(string, tag = "9")]
             pub parent: ::prost::alloc::string::String,
             /// How the upstream's certificate is checked. Only for upstreams with TLS.
@@ -1327,8 +1329,8 @@ pub mod service {
                 /// Edits of the path, after the request was allowed.
                 #[prost(message, optional, tag = "3")]
                 pub path: ::core::option::Option<http::Path>,
-                /// What pages of other origins may do with the Service from a browser. `spec.config` only. Without it, browsers'
-                /// questions (preflights) from other origins get 401, unless the Service is anonymous.
+                /// What pages of other origins may do with the Service from a browser. `spec.config` only. Without it,
+                /// preflights from other origins get 401, unless the Service is anonymous.
                 #[prost(message, optional, tag = "4")]
                 pub cors: ::core::option::Option<http::Cors>,
                 /// Speaks HTTP/2, and nothing else, to an `https` upstream. In the clear, the scheme says so: `h2c://`. Default:
@@ -1342,8 +1344,8 @@ pub mod service {
                 /// Larger bodies than `body.maxRequestSize` get 413. Default: false.
                 #[prost(bool, tag = "7")]
                 pub enable_request_buffering: bool,
-                /// How bodies are read, and what they must be. `mode` and `maxRequestSize` need `enableRequestBuffering`, and stand in
-                /// `spec.config` only.
+                /// How bodies are read, and what they must be. `mode` and `maxRequestSize` need `enableRequestBuffering`, and work
+                /// only in `spec.config`.
                 #[prost(message, optional, tag = "8")]
                 pub body: ::core::option::Option<http::Body>,
                 /// An answer of the gateway itself, without an upstream.
@@ -1409,8 +1411,7 @@ pub mod service {
             }
             /// Nested message and enum types in `HTTP`.
             pub mod http {
-                /// Answers to browsers that ask on behalf of pages of other origins. The Service's own origins are always
-                /// allowed.
+                /// What browsers let the pages of other origins do. The Service's own origins are always allowed.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                 pub struct Cors {
                     /// Origins that are allowed, as browsers send them, e.g. `<https://app.example.com`,> or `null`; `*` allows all. At
@@ -2605,8 +2606,8 @@ pub mod service {
                             .into()
                     }
                 }
-                /// When and how often a request is repeated, with pauses that grow and vary by half. One that reached nobody always
-                /// is; one that failed with 502, 503 or 504 if its method is idempotent.
+                /// When and how often a request is repeated, with pauses that grow and vary by half. It is repeated if it reached
+                /// no upstream, or if it is idempotent and got 502, 503 or 504.
                 #[derive(Clone, PartialEq, ::prost::Message)]
                 pub struct Retry {
                     /// Most attempts. At most 100. Default: 12.
@@ -3312,7 +3313,7 @@ pub mod service {
                             Unset = 0,
                             /// All nodes together: no window has more requests, whichever nodes they reach.
                             Strict = 1,
-                            /// Each node alone: it asks nobody, and so many nodes let through so many times the limit.
+                            /// Each node alone, so three nodes admit three times the limit.
                             Local = 2,
                             /// Each node alone, at a steady rate like nginx's `limit_req`: one request every `window` / `limit`.
                             Smooth = 3,
@@ -3860,8 +3861,7 @@ pub mod service {
                         /// Caches the responses that allow it (RFC 9111).
                         #[prost(message, tag = "9")]
                         Cache(Cache),
-                        /// Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is
-                        /// read: at most 2 MiB.
+                        /// Refuses bodies that don't fit a schema, or aren't JSON. It reads the whole body, of at most 2 MiB.
                         #[prost(message, tag = "10")]
                         JsonSchema(JsonSchema),
                         /// Edits the path.
@@ -4230,7 +4230,7 @@ pub mod service {
                 /// Speaks HTTP/2 to upstreams with TLS. Default: false.
                 #[prost(bool, tag = "8")]
                 pub is_upstream_http2: bool,
-                /// Accepts HTTP/2 without TLS on the Service's own port. Default: false.
+                /// Changes nothing: callers reach every Service over HTTP/2 as well as HTTP/1.1. Default: false.
                 #[prost(bool, tag = "9")]
                 pub listen_http2: bool,
                 /// What of requests and responses is kept in access logs.
@@ -4252,8 +4252,8 @@ pub mod service {
                 /// Time limits. Servers inherit those that they don't set.
                 #[prost(message, optional, tag = "10010")]
                 pub timeouts: ::core::option::Option<http::Timeouts>,
-                /// Lists only two tools: one finds among those that the caller may use, and one calls. `spec.config` only.
-                /// Default: false. Since level 10.
+                /// Lists only two tools: one searches the caller's tools, and the other calls them. `spec.config` only. Default:
+                /// false. Since level 10.
                 #[prost(bool, tag = "10011")]
                 pub enable_tool_search: bool,
                 /// Hides and refuses each tool whose definition isn't among these. `spec.config` only. Since level 10.
@@ -4729,8 +4729,8 @@ pub mod service {
                 /// What pages of other origins may do. `spec.config` only.
                 #[prost(message, optional, tag = "11")]
                 pub cors: ::core::option::Option<http::Cors>,
-                /// How much models think, whatever the caller asks for. A model that can't think so little is refused. Default:
-                /// the caller decides. Since level 11.
+                /// How much models think, whatever the caller asks for. A model that can't think that little is refused.
+                /// Default: the caller decides. Since level 11.
                 #[prost(message, optional, tag = "12")]
                 pub reasoning: ::core::option::Option<llm::Reasoning>,
                 /// The model that turns texts into vectors.
@@ -4892,7 +4892,7 @@ pub mod service {
                             .into()
                     }
                 }
-                /// What access logs keep beside the usual. Nothing unless switched on here; streamed responses never.
+                /// What access records also keep. They never keep a streamed response.
                 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                 pub struct Visibility {
                     /// Keeps request bodies of at most 32 KiB. Default: false.
@@ -7529,7 +7529,7 @@ pub mod service {
                         Order = 1,
                         /// A random one, by `weight`.
                         Weight = 2,
-                        /// The one whose content began soonest of late. One request in 20 tries another.
+                        /// The one that has recently been quickest to begin its content. One request in 20 tries another.
                         Fastest = 3,
                         /// The one where this request is likely to cost least.
                         Cheapest = 4,
@@ -8432,8 +8432,8 @@ pub mod service {
             /// A certificate that the gateway shows to the upstream.
             #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
             pub struct ClientCertificate {
-                /// PEM certificates of the authorities that the upstream's certificate may come from. At most 32. Where there are some, they
-                /// count instead of all that `tls` says about whom to trust.
+                /// PEM certificates of the authorities that the upstream's certificate may come from. At most 32. If set, they replace the
+                /// trust settings in `tls`.
                 #[prost(string, repeated, tag = "1")]
                 pub trusted_c_as: ::prost::alloc::vec::Vec<
                     ::prost::alloc::string::String,
@@ -9023,7 +9023,7 @@ pub mod service {
                     /// Sends callers back to an endpoint that has failed and recovered. Default: they stay where they have moved.
                     #[prost(bool, tag = "4")]
                     pub return_after_failure: bool,
-                    /// A caller is balanced anew so long after its first request. Default: never.
+                    /// The time from a caller's first request until it is balanced again. Default: never.
                     #[prost(message, optional, tag = "5")]
                     pub timeout: ::core::option::Option<
                         super::super::super::super::super::super::meta::v1::Duration,
@@ -9752,13 +9752,13 @@ pub mod service {
                     /// A check that is repeated at intervals. Exactly one kind.
                     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
                     pub struct Probe {
-                        /// Seconds after the start until it is first asked.
+                        /// Seconds from the start until the first check.
                         #[prost(int32, tag = "5")]
                         pub initial_delay_seconds: i32,
                         /// Seconds until a missing answer counts as a failure.
                         #[prost(int32, tag = "6")]
                         pub timeout_seconds: i32,
-                        /// Seconds between questions.
+                        /// Seconds between checks.
                         #[prost(int32, tag = "7")]
                         pub period_seconds: i32,
                         /// Successes in a row that make a failed container healthy.
@@ -9876,7 +9876,7 @@ pub mod service {
                     /// the scheme implies it. No user, password or query, and a path only for models, MCP servers and guards.
                     #[prost(string, tag = "2")]
                     Url(::prost::alloc::string::String),
-                    /// Several upstreams that serve the same. Of two random ones the less busy is asked; one that can't be reached is left out for a while.
+                    /// Several equivalent endpoints. A request goes to the less busy of two random ones, and an unreachable one is left out for a while.
                     #[prost(message, tag = "3")]
                     Loadbalance(Loadbalance),
                     /// A container that the cluster runs for the Service.
@@ -10025,7 +10025,7 @@ pub mod service {
             /// Why it is closed. All its requests get 500.
             #[prost(string, tag = "5")]
             pub error: ::prost::alloc::string::String,
-            /// Whether `*` stands for one label, and requests for its hosts fall to no less specific name.
+            /// Whether `*` stands for one label, and requests for its hosts never fall back to a less specific name.
             #[prost(bool, tag = "6")]
             pub is_ingress: bool,
             /// Whether it only gets what no other Service of its listener matches.
@@ -10893,7 +10893,7 @@ impl ::prost::Name for CredentialToken {
         "/octelium.api.main.core.v1.CredentialToken".into()
     }
 }
-/// A User's stay after a log-in: what its tokens stand for. Made by logging in.
+/// One log-in of a User, which its tokens prove.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Session {
     /// Always `core/v1`. The server sets it.
@@ -10920,7 +10920,7 @@ pub mod session {
         /// When the Session ends. Required, and in the future.
         #[prost(message, optional, tag = "1")]
         pub expires_at: ::core::option::Option<::prost_types::Timestamp>,
-        /// Only ACTIVE Sessions are let in. Required. Nobody can take it from the Session they are using.
+        /// Only ACTIVE Sessions are let in. Required. You can't change that of the Session that you are using.
         #[prost(enumeration = "spec::State", tag = "2")]
         pub state: i32,
         /// Policies for every request of the Session. First copied from its Credential.
@@ -12036,7 +12036,7 @@ pub mod session {
                         }
                     }
                 }
-                /// How sure it is who logged in (authentication assurance levels of NIST SP 800-63B).
+                /// The authenticator assurance levels of NIST SP 800-63B.
                 #[derive(
                     Clone,
                     Copy,
@@ -12445,7 +12445,7 @@ impl ::prost::Name for Secret {
         "/octelium.api.main.core.v1.Secret".into()
     }
 }
-/// A secret that a User logs in with. Creating it gives none yet: `GenerateCredentialToken` does, once for each.
+/// A secret that a User logs in with. It has no token until you call `GenerateCredentialToken`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Credential {
     /// Always `core/v1`. The server sets it.
@@ -12466,7 +12466,7 @@ pub struct Credential {
 }
 /// Nested message and enum types in `Credential`.
 pub mod credential {
-    /// Whose Credential it is, and what comes of using it.
+    /// Whose Credential it is, and which Sessions it starts.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Spec {
         /// What its token is. Required; can't be changed.
@@ -12726,7 +12726,7 @@ impl ::prost::Name for Credential {
         "/octelium.api.main.core.v1.Credential".into()
     }
 }
-/// A set of Users that share Policies. Who belongs to it stands in the Users' `spec.groups`.
+/// A set of Users that share Policies. Each User lists its Groups in `spec.groups`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Group {
     /// Always `core/v1`. The server sets it.
@@ -13942,8 +13942,8 @@ impl ::prost::Name for Requirement {
     }
 }
 /// Chooses requests by what they ask for. A request must be for one of the models, tools or operations, if there are any, and must
-/// fit each other list that isn't empty. Where it restricts, it holds under every name of the same thing. Where it admits, it holds
-/// only under the listed ones. Each list has at most 100 names.
+/// fit each other list that isn't empty. A selector that restricts covers every name of the same thing, and one that admits covers
+/// only the listed names. Each list has at most 100 names.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Selector {
     /// Names that callers ask for, such as `big` or `openai/gpt-5.5`. A name may end with `*`.
@@ -14004,18 +14004,18 @@ pub mod policy {
         /// ALLOW; the first whose condition is true decides.
         #[prost(message, repeated, tag = "1")]
         pub rules: ::prost::alloc::vec::Vec<spec::Rule>,
-        /// Whether `rules` take part. At most 100. Without any they do; with some they don't only if one IGNORE and no
-        /// ENFORCE is true.
+        /// Whether `rules` apply. They do, unless an IGNORE rule matches and no ENFORCE rule does. At most 100.
         #[prost(message, repeated, tag = "2")]
         pub enforcement_rules: ::prost::alloc::vec::Vec<spec::EnforcementRule>,
         /// Constants of the Policy, read as `attrs` in its rules. At most 20000 bytes; keys are camelCase and at most 100
         /// bytes long.
         #[prost(message, optional, tag = "3")]
         pub attrs: ::core::option::Option<::prost_types::Struct>,
-        /// None of its rules takes part, DENY rules neither. Default: false.
+        /// Turns off all its rules, including DENY rules. Default: false.
         #[prost(bool, tag = "4")]
         pub is_disabled: bool,
-        /// What binds the requests that the Policy applies to. It admits nobody. At most 100, together with `rules`. Since level 20.
+        /// Restrictions for the requests that the Policy applies to. They admit nobody. At most 100, together with `rules`. Since
+        /// level 20.
         #[prost(message, repeated, tag = "10000")]
         pub require: ::prost::alloc::vec::Vec<super::Requirement>,
     }
@@ -14044,7 +14044,7 @@ pub mod policy {
             #[prost(message, optional, tag = "10002")]
             pub approval: ::core::option::Option<rule::Approval>,
             /// With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule
-            /// decides. A team's end with `.TEAM`. Since level 19.
+            /// decides. A team's marks end with `.TEAM`. Since level 19.
             #[prost(string, tag = "10003")]
             pub mark: ::prost::alloc::string::String,
         }
@@ -16939,14 +16939,13 @@ pub mod identity_provider {
         /// Shown on the log-in page. At most 256 bytes, no control characters.
         #[prost(string, tag = "2")]
         pub display_name: ::prost::alloc::string::String,
-        /// How sure log-ins are; the first rule whose condition is true says. At most 128.
+        /// The assurance level of a log-in. The first matching rule decides. At most 128.
         #[prost(message, repeated, tag = "3")]
         pub aal_rules: ::prost::alloc::vec::Vec<spec::AalRule>,
         /// Takes only identities that Users list, not their email. Default: false.
         #[prost(bool, tag = "4")]
         pub disable_email_as_identity: bool,
-        /// Whether a log-in that succeeded is let through; the first rule whose condition is true says. Without one it is.
-        /// At most 128.
+        /// Whether a successful log-in is accepted. The first matching rule decides. Default: it is. At most 128.
         #[prost(message, repeated, tag = "9")]
         pub post_authentication_rules: ::prost::alloc::vec::Vec<
             spec::PostAuthenticationRule,
@@ -16961,7 +16960,7 @@ pub mod identity_provider {
         #[prost(message, repeated, tag = "10002")]
         pub group_rules: ::prost::alloc::vec::Vec<spec::GroupRule>,
         /// Only with `oidcIdentityToken` or `clientCertificate`: the User of a token or certificate whose `sub` no User has among
-        /// its `identities`. The first rule whose condition is true says. At most 128.
+        /// its `identities`. The first matching rule decides. At most 128.
         #[prost(message, repeated, tag = "10003")]
         pub user_rules: ::prost::alloc::vec::Vec<spec::UserRule>,
         /// Domains whose addresses count as verified where the provider doesn't say. At most 100.
@@ -17152,8 +17151,8 @@ pub mod identity_provider {
             /// Required.
             #[prost(message, optional, tag = "2")]
             pub client_secret: ::core::option::Option<oidc::ClientSecret>,
-            /// The provider's https URL without query, at most 2048 bytes; what `/.well-known/openid-configuration` is
-            /// below.
+            /// The provider's https URL without query, at most 2048 bytes. Its metadata is at
+            /// `/.well-known/openid-configuration` below it.
             #[prost(string, tag = "3")]
             pub issuer_url: ::prost::alloc::string::String,
             /// Scopes to ask for beside `openid`. At most 32 of 128 bytes. Default: `profile` and `email`.
@@ -17367,7 +17366,7 @@ pub mod identity_provider {
                     .into()
             }
         }
-        /// A condition, and how sure a log-in is when it is true.
+        /// A condition, and the assurance level of a log-in that meets it.
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct AalRule {
             /// Over `ctx.assertionMap`. Required.
@@ -17379,7 +17378,7 @@ pub mod identity_provider {
         }
         /// Nested message and enum types in `AALRule`.
         pub mod aal_rule {
-            /// How sure it is who logged in (authentication assurance levels of NIST SP 800-63B).
+            /// The authenticator assurance levels of NIST SP 800-63B.
             #[derive(
                 Clone,
                 Copy,
@@ -17913,8 +17912,8 @@ impl ::prost::Name for ListRegionOptions {
         "/octelium.api.main.core.v1.ListRegionOptions".into()
     }
 }
-/// A question about a request, true or false. Exactly one member. What is missing in the request makes an expression
-/// false, and so `not` of it true.
+/// A question about a request, true or false. Exactly one member. An expression that reads a missing value is false, so
+/// `not` of it is true.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Condition {
     #[prost(oneof = "condition::Type", tags = "1, 2, 3, 4, 5, 6, 7, 10001")]
@@ -18045,7 +18044,7 @@ pub struct ClusterConfig {
     /// Always `ClusterConfig`.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// Labels and history. The name needs not be given.
+    /// Labels and history. The name is optional.
     #[prost(message, optional, tag = "3")]
     pub metadata: ::core::option::Option<super::super::meta::v1::Metadata>,
     /// The settings.
@@ -18407,20 +18406,20 @@ pub mod cluster_config {
         /// When second factors are needed, and which ones.
         #[derive(Clone, PartialEq, ::prost::Message)]
         pub struct Authenticator {
-            /// Asked at a person's log-in if the User has no Authenticator: whether one has to be registered. The
-            /// first rule whose condition is true says; at most 256.
+            /// Asked at a person's log-in if the User has no Authenticator: whether one has to be registered. The first
+            /// matching rule decides. At most 256.
             #[prost(message, repeated, tag = "1")]
             pub registration_enforcement_rules: ::prost::alloc::vec::Vec<
                 authenticator::EnforcementRule,
             >,
-            /// Asked at a person's log-in if the User has an Authenticator: whether it has to be shown. The first rule
-            /// whose condition is true says; at most 256.
+            /// Asked at a person's log-in if the User has an Authenticator: whether it has to be shown. The first matching
+            /// rule decides. At most 256.
             #[prost(message, repeated, tag = "2")]
             pub authentication_enforcement_rules: ::prost::alloc::vec::Vec<
                 authenticator::EnforcementRule,
             >,
-            /// Whether an Authenticator that was shown is good enough. The first rule whose condition is true says; without
-            /// one it is. At most 256.
+            /// Whether an Authenticator that was shown is good enough. The first matching rule decides. Default: it is. At
+            /// most 256.
             #[prost(message, repeated, tag = "3")]
             pub post_authentication_rules: ::prost::alloc::vec::Vec<authenticator::Rule>,
             /// Lets people log in with a passkey and nothing else. Default: false.
@@ -18507,7 +18506,7 @@ pub mod cluster_config {
                         .into()
                 }
             }
-            /// A condition, and what becomes of the Authenticator's word.
+            /// A condition, and whether an Authenticator that meets it is accepted.
             #[derive(Clone, PartialEq, ::prost::Message)]
             pub struct Rule {
                 /// A name for people, at most 128 bytes.
@@ -18522,7 +18521,7 @@ pub mod cluster_config {
             }
             /// Nested message and enum types in `Rule`.
             pub mod rule {
-                /// What becomes of the Authenticator's word.
+                /// Whether the Authenticator is accepted.
                 #[derive(
                     Clone,
                     Copy,
@@ -23035,7 +23034,7 @@ pub mod event {
         DataLost = 16,
         /// A limit of the cluster or of a node is 80 % used. Since level 22.
         CapacityLow = 17,
-        /// A selector names a model, tool, operation or host that is gone, so it no longer binds that. Since level 27.
+        /// A selector names a model, tool, operation or host that is gone, so it no longer restricts that. Since level 27.
         SelectorUnmatched = 18,
         /// Calls use a model, service tier, tool or kind of usage that has no price. Since level 29.
         PriceUnknown = 19,
@@ -23923,7 +23922,7 @@ pub mod main_service_server {
         ) -> ResponseFuture<'f, super::Authenticator> {
             server::unimplemented()
         }
-        /// Creates a Budget, which limits what calls to models may cost.
+        /// Creates a Budget, which limits the number or the cost of requests.
         fn create_budget<'s: 'f, 'f>(
             &'s self,
             _: tonic::Request<super::Budget>,

@@ -9269,14 +9269,14 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::CompareAccessResponse> {
             server::unimplemented()
         }
-        /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
+        /// Waits until a log index is in effect on every reachable node, or until a timeout.
         fn wait_for_index<'s: 'f, 'f>(
             &'s self,
             _: tonic::Request<super::WaitForIndexRequest>,
         ) -> ResponseFuture<'f, super::WaitForIndexResponse> {
             server::unimplemented()
         }
-        /// Waits until a resource of a kind has changed after a log index, or some time has passed.
+        /// Waits until a resource of a kind has changed after a log index, or until a timeout.
         fn wait_for_change<'s: 'f, 'f>(
             &'s self,
             _: tonic::Request<super::WaitForChangeRequest>,
@@ -9361,7 +9361,7 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::ListTasksResponse> {
             server::unimplemented()
         }
-        /// A running or ended task, with its calls and their cost. Those of another User's need the right to call ReadAccessLog.
+        /// A running or ended task, with its calls and their cost. Another User's task needs the right to call ReadAccessLog.
         fn get_task<'s: 'f, 'f>(
             &'s self,
             _: tonic::Request<super::GetTaskRequest>,
@@ -9524,7 +9524,7 @@ pub mod control_service_server {
         ) -> ResponseFuture<'f, super::SummarizeUsageResponse> {
             server::unimplemented()
         }
-        /// What is left of each budget that binds the caller or one of its keys. A key is told only of those that bind itself. It needs no Policy.
+        /// What is left of each budget that limits the caller or one of its keys. A key sees only those that limit it. It needs no Policy.
         fn list_balances<'s: 'f, 'f>(
             &'s self,
             _: tonic::Request<super::ListBalancesRequest>,

@@ -1539,7 +1539,7 @@ pub mod main_service_client {
             }
             call(&mut self.0, request.into_request())
         }
-        /// Creates a Budget, which limits what calls to models may cost.
+        /// Creates a Budget, which limits the number or the cost of requests.
         pub fn create_budget(
             &mut self,
             request: impl tonic::IntoRequest<

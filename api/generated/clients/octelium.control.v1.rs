@@ -155,7 +155,7 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
-        /// Waits until requests are decided by the state at a log index, on every node that can be reached, or some time has passed.
+        /// Waits until a log index is in effect on every reachable node, or until a timeout.
         pub fn wait_for_index(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -181,7 +181,7 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
-        /// Waits until a resource of a kind has changed after a log index, or some time has passed.
+        /// Waits until a resource of a kind has changed after a log index, or until a timeout.
         pub fn wait_for_change(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -495,7 +495,7 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
-        /// A running or ended task, with its calls and their cost. Those of another User's need the right to call ReadAccessLog.
+        /// A running or ended task, with its calls and their cost. Another User's task needs the right to call ReadAccessLog.
         pub fn get_task(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1094,7 +1094,7 @@ pub mod control_service_client {
             }
             call(&mut self.0, request.into_request())
         }
-        /// What is left of each budget that binds the caller or one of its keys. A key is told only of those that bind itself. It needs no Policy.
+        /// What is left of each budget that limits the caller or one of its keys. A key sees only those that limit it. It needs no Policy.
         pub fn list_balances(
             &mut self,
             request: impl tonic::IntoRequest<

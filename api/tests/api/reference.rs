@@ -86,7 +86,7 @@ All others have the protocol `OPENAI`, and take a bearer token.
 #[test]
 fn the_reference_matches_its_sources() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/src/reference");
-    let pages = pages(&Types::collect(|field| !is_status(field)));
+    let pages = pages(&Types::collect(|field| !is_status(field) && !is_from_kubernetes(field)));
     if env::var_os("UPDATE").is_some() {
         fs::remove_dir_all(&folder).unwrap();
         fs::create_dir(&folder).unwrap();
@@ -270,11 +270,10 @@ impl Section {
         let is_nested = !is_root && !mentions.is_empty() && ![COMMON, MESSAGES].contains(&self.page.as_str());
 
         let mut text = comment(self.full_name());
-        let (first, rest) = text.split_once(". ").unwrap_or((text, ""));
         let own: Vec<_> = self.fields().map(|field| format!("{} {}", field.name(), description(&field))).collect();
-        let is_said_with = |field| repeats(first, &format!("{title} {} {}", description(field), own.join(" ")));
+        let is_said_with = |field| repeats(text, &format!("{title} {} {}", description(field), own.join(" ")));
         if is_nested && mentions.iter().all(is_said_with) {
-            text = rest;
+            text = "";
         }
         let mut about = escape(text, false);
 
@@ -468,6 +467,11 @@ fn is_of_resource(field: &FieldDescriptor) -> bool {
 
 fn is_status(field: &FieldDescriptor) -> bool {
     field.name() == "status" && is_of_resource(field)
+}
+
+/// No manifest has these fields, so their types are left to `explain`, like those of `status`.
+fn is_from_kubernetes(field: &FieldDescriptor) -> bool {
+    description(field).contains("Only Kubernetes' routes write it.")
 }
 
 fn methods() -> impl Iterator<Item = MethodDescriptor> {

@@ -945,7 +945,7 @@ spec:
                 nullable: true
                 properties:
                   authenticationEnforcementRules:
-                    description: "Asked at a person's log-in if the User has an Authenticator: whether it has to be shown. The first rule whose condition is true says; at most 256."
+                    description: "Asked at a person's log-in if the User has an Authenticator: whether it has to be shown. The first matching rule decides. At most 256."
                     items:
                       properties:
                         condition:
@@ -1096,9 +1096,7 @@ spec:
                     nullable: true
                     type: boolean
                   postAuthenticationRules:
-                    description: >-
-                      Whether an Authenticator that was shown is good enough. The first rule whose
-                      condition is true says; without one it is. At most 256.
+                    description: "Whether an Authenticator that was shown is good enough. The first matching rule decides. Default: it is. At most 256."
                     items:
                       properties:
                         condition:
@@ -1237,7 +1235,7 @@ spec:
                     nullable: true
                     type: array
                   registrationEnforcementRules:
-                    description: "Asked at a person's log-in if the User has no Authenticator: whether one has to be registered. The first rule whose condition is true says; at most 256."
+                    description: "Asked at a person's log-in if the User has no Authenticator: whether one has to be registered. The first matching rule decides. At most 256."
                     items:
                       properties:
                         condition:
@@ -1394,8 +1392,8 @@ spec:
                       properties:
                         name:
                           description: >-
-                            Shown in access logs when one of its rules decides. A plain name; needs not be
-                            unique.
+                            Shown in access logs when one of its rules decides. A plain name, which needn't
+                            be unique.
                           nullable: true
                           type: string
                         spec:
@@ -1411,8 +1409,8 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                             enforcementRules:
                               description: >-
-                                Whether `rules` take part. At most 100. Without any they do; with some they
-                                don't only if one IGNORE and no ENFORCE is true.
+                                Whether `rules` apply. They do, unless an IGNORE rule matches and no ENFORCE
+                                rule does. At most 100.
                               items:
                                 properties:
                                   condition:
@@ -1547,13 +1545,13 @@ spec:
                               nullable: true
                               type: array
                             isDisabled:
-                              description: "None of its rules takes part, DENY rules neither. Default: false."
+                              description: "Turns off all its rules, including DENY rules. Default: false."
                               nullable: true
                               type: boolean
                             require:
                               description: >-
-                                What binds the requests that the Policy applies to. It admits nobody. At most
-                                100, together with `rules`. Since level 20.
+                                Restrictions for the requests that the Policy applies to. They admit nobody. At
+                                most 100, together with `rules`. Since level 20.
                               items:
                                 properties:
                                   approval:
@@ -1806,7 +1804,7 @@ spec:
                                     nullable: true
                                     type: boolean
                                   mark:
-                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's end with `.TEAM`. Since level 19."
+                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's marks end with `.TEAM`. Since level 19."
                                     nullable: true
                                     type: string
                                   name:

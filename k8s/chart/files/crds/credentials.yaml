@@ -38,7 +38,9 @@ spec:
     name: v1
     schema:
       openAPIV3Schema:
-        description: "A secret that a User logs in with. Creating it gives none yet: `GenerateCredentialToken` does, once for each."
+        description: >-
+          A secret that a User logs in with. It has no token until you call
+          `GenerateCredentialToken`.
         properties:
           spec:
             description: The Credential's settings.
@@ -56,8 +58,8 @@ spec:
                       properties:
                         name:
                           description: >-
-                            Shown in access logs when one of its rules decides. A plain name; needs not be
-                            unique.
+                            Shown in access logs when one of its rules decides. A plain name, which needn't
+                            be unique.
                           nullable: true
                           type: string
                         spec:
@@ -73,8 +75,8 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                             enforcementRules:
                               description: >-
-                                Whether `rules` take part. At most 100. Without any they do; with some they
-                                don't only if one IGNORE and no ENFORCE is true.
+                                Whether `rules` apply. They do, unless an IGNORE rule matches and no ENFORCE
+                                rule does. At most 100.
                               items:
                                 properties:
                                   condition:
@@ -209,13 +211,13 @@ spec:
                               nullable: true
                               type: array
                             isDisabled:
-                              description: "None of its rules takes part, DENY rules neither. Default: false."
+                              description: "Turns off all its rules, including DENY rules. Default: false."
                               nullable: true
                               type: boolean
                             require:
                               description: >-
-                                What binds the requests that the Policy applies to. It admits nobody. At most
-                                100, together with `rules`. Since level 20.
+                                Restrictions for the requests that the Policy applies to. They admit nobody. At
+                                most 100, together with `rules`. Since level 20.
                               items:
                                 properties:
                                   approval:
@@ -468,7 +470,7 @@ spec:
                                     nullable: true
                                     type: boolean
                                   mark:
-                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's end with `.TEAM`. Since level 19."
+                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's marks end with `.TEAM`. Since level 19."
                                     nullable: true
                                     type: string
                                   name:

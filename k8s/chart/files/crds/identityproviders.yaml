@@ -39,7 +39,7 @@ spec:
             nullable: true
             properties:
               aalRules:
-                description: How sure log-ins are; the first rule whose condition is true says. At most 128.
+                description: The assurance level of a log-in. The first matching rule decides. At most 128.
                 items:
                   properties:
                     aal:
@@ -539,8 +539,8 @@ spec:
                     type: string
                   issuerURL:
                     description: >-
-                      The provider's https URL without query, at most 2048 bytes; what
-                      `/.well-known/openid-configuration` is below.
+                      The provider's https URL without query, at most 2048 bytes. Its metadata is at
+                      `/.well-known/openid-configuration` below it.
                     nullable: true
                     type: string
                   logOutAtProvider:
@@ -620,9 +620,7 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               postAuthenticationRules:
-                description: >-
-                  Whether a log-in that succeeded is let through; the first rule whose condition
-                  is true says. Without one it is. At most 128.
+                description: "Whether a successful log-in is accepted. The first matching rule decides. Default: it is. At most 128."
                 items:
                   properties:
                     condition:
@@ -839,7 +837,7 @@ spec:
                 nullable: true
                 type: array
               userRules:
-                description: "Only with `oidcIdentityToken` or `clientCertificate`: the User of a token or certificate whose `sub` no User has among its `identities`. The first rule whose condition is true says. At most 128."
+                description: "Only with `oidcIdentityToken` or `clientCertificate`: the User of a token or certificate whose `sub` no User has among its `identities`. The first matching rule decides. At most 128."
                 items:
                   properties:
                     condition:

@@ -590,7 +590,9 @@ spec:
                       nullable: true
                       type: boolean
                     jsonSchema:
-                      description: "Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is read: at most 2 MiB."
+                      description: >-
+                        Refuses bodies that don't fit a schema, or aren't JSON. It reads the whole
+                        body, of at most 2 MiB.
                       nullable: true
                       properties:
                         body:

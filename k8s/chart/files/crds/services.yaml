@@ -150,8 +150,8 @@ spec:
                 x-kubernetes-preserve-unknown-fields: true
               authorization:
                 description: >-
-                  Policies for every request to the Service. Without any that allows, nobody is
-                  let in.
+                  Policies for every request to the Service. Unless the Service has `allow`, one
+                  of them must allow the request.
                 nullable: true
                 properties:
                   enableAnonymous:
@@ -164,8 +164,8 @@ spec:
                       properties:
                         name:
                           description: >-
-                            Shown in access logs when one of its rules decides. A plain name; needs not be
-                            unique.
+                            Shown in access logs when one of its rules decides. A plain name, which needn't
+                            be unique.
                           nullable: true
                           type: string
                         spec:
@@ -181,8 +181,8 @@ spec:
                               x-kubernetes-preserve-unknown-fields: true
                             enforcementRules:
                               description: >-
-                                Whether `rules` take part. At most 100. Without any they do; with some they
-                                don't only if one IGNORE and no ENFORCE is true.
+                                Whether `rules` apply. They do, unless an IGNORE rule matches and no ENFORCE
+                                rule does. At most 100.
                               items:
                                 properties:
                                   condition:
@@ -317,13 +317,13 @@ spec:
                               nullable: true
                               type: array
                             isDisabled:
-                              description: "None of its rules takes part, DENY rules neither. Default: false."
+                              description: "Turns off all its rules, including DENY rules. Default: false."
                               nullable: true
                               type: boolean
                             require:
                               description: >-
-                                What binds the requests that the Policy applies to. It admits nobody. At most
-                                100, together with `rules`. Since level 20.
+                                Restrictions for the requests that the Policy applies to. They admit nobody. At
+                                most 100, together with `rules`. Since level 20.
                               items:
                                 properties:
                                   approval:
@@ -576,7 +576,7 @@ spec:
                                     nullable: true
                                     type: boolean
                                   mark:
-                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's end with `.TEAM`. Since level 19."
+                                    description: "With ALLOW: a name that is added to `ctx.session.status.marks` before a matching request is served, whichever rule decides. A team's marks end with `.TEAM`. Since level 19."
                                     nullable: true
                                     type: string
                                   name:
@@ -635,8 +635,7 @@ spec:
                       trustedCAs:
                         description: >-
                           PEM certificates of the authorities that the upstream's certificate may come
-                          from. At most 32. Where there are some, they count instead of all that `tls` says
-                          about whom to trust.
+                          from. At most 32. If set, they replace the trust settings in `tls`.
                         items:
                           type: string
                         nullable: true
@@ -969,7 +968,7 @@ spec:
                       body:
                         description: >-
                           How bodies are read, and what they must be. `mode` and `maxRequestSize` need
-                          `enableRequestBuffering`, and stand in `spec.config` only.
+                          `enableRequestBuffering`, and work only in `spec.config`.
                         nullable: true
                         properties:
                           maxRequestSize:
@@ -1031,8 +1030,8 @@ spec:
                       cors:
                         description: >-
                           What pages of other origins may do with the Service from a browser.
-                          `spec.config` only. Without it, browsers' questions (preflights) from other origins get 401,
-                          unless the Service is anonymous.
+                          `spec.config` only. Without it, preflights from other origins get 401, unless the Service is
+                          anonymous.
                         nullable: true
                         properties:
                           allowClusterServices:
@@ -1954,7 +1953,9 @@ spec:
                               nullable: true
                               type: boolean
                             jsonSchema:
-                              description: "Refuses bodies that don't fit a schema, or aren't JSON. Of the requests for which it runs the whole body is read: at most 2 MiB."
+                              description: >-
+                                Refuses bodies that don't fit a schema, or aren't JSON. It reads the whole
+                                body, of at most 2 MiB.
                               nullable: true
                               properties:
                                 body:
@@ -4776,7 +4777,7 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       reasoning:
-                        description: "How much models think, whatever the caller asks for. A model that can't think so little is refused. Default: the caller decides. Since level 11."
+                        description: "How much models think, whatever the caller asks for. A model that can't think that little is refused. Default: the caller decides. Since level 11."
                         nullable: true
                         properties:
                           effort:
@@ -5050,7 +5051,7 @@ spec:
                         nullable: true
                         type: boolean
                       enableToolSearch:
-                        description: "Lists only two tools: one finds among those that the caller may use, and one calls. `spec.config` only. Default: false. Since level 10."
+                        description: "Lists only two tools: one searches the caller's tools, and the other calls them. `spec.config` only. Default: false. Since level 10."
                         nullable: true
                         type: boolean
                       endpoint:
@@ -5221,7 +5222,7 @@ spec:
                         type: object
                         x-kubernetes-preserve-unknown-fields: true
                       listenHTTP2:
-                        description: "Accepts HTTP/2 without TLS on the Service's own port. Default: false."
+                        description: "Changes nothing: callers reach every Service over HTTP/2 as well as HTTP/1.1. Default: false."
                         nullable: true
                         type: boolean
                       path:
@@ -6140,7 +6141,7 @@ spec:
                     nullable: true
                     type: array
                   parent:
-                    description: "Name of the configuration that this one is laid over: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
+                    description: "Name of the configuration that this one extends: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
                     nullable: true
                     type: string
                   path:
@@ -6262,7 +6263,7 @@ spec:
                             nullable: true
                             type: boolean
                           timeout:
-                            description: "A caller is balanced anew so long after its first request. Default: never."
+                            description: "The time from a caller's first request until it is balanced again. Default: never."
                             nullable: true
                             x-kubernetes-preserve-unknown-fields: true
                         type: object
@@ -6414,11 +6415,11 @@ spec:
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               initialDelaySeconds:
-                                description: Seconds after the start until it is first asked.
+                                description: Seconds from the start until the first check.
                                 nullable: true
                                 type: integer
                               periodSeconds:
-                                description: Seconds between questions.
+                                description: Seconds between checks.
                                 nullable: true
                                 type: integer
                               successThreshold:
@@ -6485,11 +6486,11 @@ spec:
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               initialDelaySeconds:
-                                description: Seconds after the start until it is first asked.
+                                description: Seconds from the start until the first check.
                                 nullable: true
                                 type: integer
                               periodSeconds:
-                                description: Seconds between questions.
+                                description: Seconds between checks.
                                 nullable: true
                                 type: integer
                               successThreshold:
@@ -6790,8 +6791,8 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       loadbalance:
                         description: >-
-                          Several upstreams that serve the same. Of two random ones the less busy is
-                          asked; one that can't be reached is left out for a while.
+                          Several equivalent endpoints. A request goes to the less busy of two random
+                          ones, and an unreachable one is left out for a while.
                         nullable: true
                         properties:
                           endpoints:
@@ -6933,7 +6934,7 @@ spec:
                           nullable: true
                           type: array
                         parent:
-                          description: "Name of the configuration that this one is laid over: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
+                          description: "Name of the configuration that this one extends: what is set here wins, messages are merged, lists are joined with the parent's first. One level only; never on `spec.config`."
                           nullable: true
                           type: string
                         path:
@@ -7282,7 +7283,9 @@ spec:
                 nullable: true
                 type: array
               require:
-                description: What binds whoever gets in. It admits nobody. At most 100. Since level 20.
+                description: >-
+                  Restrictions for the callers who are admitted. They admit nobody. At most 100.
+                  Since level 20.
                 items:
                   properties:
                     approval:
@@ -7669,8 +7672,8 @@ spec:
                       type: string
                     require:
                       description: >-
-                        What binds its callers, beside the requirements of the enclosing routes and the
-                        Service. At most 100. Since level 20.
+                        Restrictions for its callers, beside the requirements of the enclosing routes
+                        and the Service. At most 100. Since level 20.
                       items:
                         properties:
                           approval:
