@@ -357,7 +357,9 @@ fn in_runtime(filter: &str, log: &OwnLog, main: impl Future<Output = Result<()>>
         filter.and(filter_fn(|metadata| !own::is_traced(metadata)).with_max_level_hint(LevelFilter::TRACE)),
     );
     tracing_subscriber::registry().with(lines).with(own::spans()).init();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        runtime.worker_threads(2).thread_keep_alive(allocator::BLOCKING_THREAD_IDLE_MAX).enable_all().build()?;
     // Tasks still running at the end hold nothing that must be kept.
     let result = runtime.block_on(main);
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));

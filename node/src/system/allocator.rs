@@ -1,10 +1,12 @@
-//! Keeps the allocator, mimalloc, from holding memory that the node doesn't use. Its options can be set only by the
-//! environment or by unsafe code.
+//! Keeps the allocator, mimalloc, from holding memory that the node doesn't use.
 
 use std::{hint::black_box, time::Duration};
 
 use octelium_consensus::tick;
 
+/// How long a blocking thread waits for a job before it ends. mimalloc holds about 5 MiB for each such thread. Tokio gives them
+/// jobs in turn, so with its default of 10 s, a trickle of jobs would keep all threads of the largest burst alive.
+pub const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(50);
 /// Longer than mimalloc waits before it gives freed memory back, which is a second.
 const RELEASE_EVERY: Duration = Duration::from_secs(2);
 /// So large a block gets a page of mimalloc to itself.
