@@ -80,6 +80,16 @@ impl Callers {
         period_millis: u64,
         round: impl AsyncFn(&mut Caller) -> Result<()> + 'static,
     ) {
+        self.add_slowing(kind, move |_| period_millis, round);
+    }
+
+    /// The same with a period that depends on the round, for a caller that slows down once its store is full.
+    pub fn add_slowing(
+        &mut self,
+        kind: &'static str,
+        period_millis: impl Fn(usize) -> u64 + 'static,
+        round: impl AsyncFn(&mut Caller) -> Result<()> + 'static,
+    ) {
         let mut caller = Caller { soak: self.soak.clone(), round: 0, node: 0, kept: Default::default() };
         let number = self.tasks.len();
         let until = self.until;
@@ -87,7 +97,7 @@ impl Callers {
 
         self.tasks.spawn_local(async move {
             while Instant::now() < until {
-                let next = Instant::now() + Duration::from_millis(period_millis);
+                let next = Instant::now() + Duration::from_millis(period_millis(caller.round));
                 caller.node = (number + caller.round) % NODES;
                 let outcome = timeout(PATIENCE, Box::pin(round(&mut caller))).await;
                 caller.note(kind, outcome.unwrap_or_else(|_| Err(anyhow!("it hangs"))));

@@ -9,7 +9,6 @@ use std::{
 use anyhow::{Result, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use super::{
     NODES,
@@ -30,8 +29,6 @@ const RARE_KEYS: usize = 1000;
 const LIFETIME: Duration = Duration::from_secs(40);
 /// With two revisions each, so many keys fill the history's room for routine on nodes with 512 MiB.
 const FILLING_KEYS: usize = 2000;
-/// The time between two keys after those.
-const LATER_PERIOD: Duration = Duration::from_millis(1200);
 /// It pays for four calls.
 const SMALL_BUDGET: &str = "0.00116";
 
@@ -48,17 +45,13 @@ pub fn start(callers: &mut Callers) {
 
     let living = RefCell::new(VecDeque::new());
     // This fills the history's routine revisions in 20 minutes.
-    callers.add_filling("keys: from creation to deletion", 600, async move |caller| {
-        let began = Instant::now();
+    let period_millis = |round| if round < FILLING_KEYS { 600 } else { 1200 };
+    callers.add_slowing("keys: from creation to deletion", period_millis, async move |caller| {
         let key = create_and_use(caller).await?;
         living.borrow_mut().push_back((Instant::now(), key));
         let oldest = living.borrow_mut().pop_front_if(|(used, _)| used.elapsed() > LIFETIME);
         if let Some((_, key)) = oldest {
             check_and_delete(caller, &key).await?;
-        }
-
-        if caller.round >= FILLING_KEYS {
-            sleep(LATER_PERIOD.saturating_sub(began.elapsed())).await;
         }
         Ok(())
     });

@@ -12,9 +12,13 @@ use super::{
 };
 use crate::llm::chat::{self, Chat, Pace};
 
+/// Seven of eight tasks get a decision about an approval, of which the history keeps 4,000.
+const FILLING_TASKS: usize = 4600;
+
 pub fn start(callers: &mut Callers) {
-    // The history keeps up to 4,000 decisions about approvals, in 2 MiB. They still count as growth after an hour.
-    callers.add_filling("tasks: a call, a mark and an approval", 1400, work);
+    // This fills the history's decisions in 35 minutes.
+    let period_millis = |round| if round < FILLING_TASKS { 450 } else { 1400 };
+    callers.add_slowing("tasks: a call, a mark and an approval", period_millis, work);
 }
 
 /// Returns the access token of a person.
