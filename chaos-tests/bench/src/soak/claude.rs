@@ -21,7 +21,8 @@ use crate::{
 };
 
 pub fn start(callers: &mut Callers) {
-    callers.add("models: a turn that the provider has cached", 500, later_turn);
+    // This fills each node's digests of prompts within 40 minutes.
+    callers.add_filling("models: a turn that the provider has cached", 400, later_turn);
     callers.add("models: charged at an estimate", 1000, unpriced);
 }
 
