@@ -129,8 +129,8 @@ impl Process {
         arguments.extend_from_slice(more);
         command.args(arguments).envs(environment.iter().copied()).stdout(Stdio::null()).stderr(file);
         let mut child = command.spawn().unwrap();
-        // A member also waits for an election and catches up, perhaps beside the load of its test.
-        let started = until_within(3 * PATIENCE, "the node to serve", async || {
+        // A member also waits for an election and catches up, perhaps on 10,000 Services and beside other tests.
+        let started = until_within(9 * PATIENCE, "the node to serve", async || {
             let text = fs::read_to_string(&errors).unwrap();
             if let Some(line) = text.lines().find(|line| line.contains(" ready ")) {
                 let metrics = text.lines().find(|line| line.contains("metrics and health"));
