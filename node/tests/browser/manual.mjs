@@ -16,7 +16,6 @@ try {
   const page = await browser.newPage({ ignoreHTTPSErrors: true, viewport: DESKTOP });
   page.setDefaultTimeout(30_000);
   const follow = (name) => page.getByRole("link", { name, exact: true }).first().click();
-  const heading = (name) => page.getByRole("heading", { name, exact: true }).last();
 
   await ctl("create", "service", "shop", "--upstream", "http://127.0.0.1:9", "--allow-user", "root");
   await page.goto(`https://shop.${DOMAIN}/`);
@@ -32,7 +31,7 @@ try {
   await page.locator("#mdbook-searchresults a[href*='rotation.html']").first().waitFor();
   await picture(page, "search");
   await page.locator("#mdbook-searchresults a[href*='rotation.html']").first().click();
-  await heading("Wrap the sealing key").waitFor();
+  await page.locator("#wrap-the-sealing-key:target").waitFor();
 
   // A page in a folder finds the scripts and the contents too.
   await page.goto(`${PORTAL}/manual/reference/budget.html`);
