@@ -7,7 +7,6 @@
 use std::{sync::Arc, time::Duration};
 
 use octelium_actors::router::{Route, Routes};
-use octelium_api::Kind;
 use octelium_http::Detail;
 use tokio::time::timeout;
 
@@ -115,13 +114,14 @@ pub(crate) fn adopt<'r>(
 /// Lets a request keep its routes although it has got a newer Session since its admission.
 ///
 /// # Errors
-/// If its Service or its Budgets have changed meanwhile.
+/// If its Service or the caller's Budgets have changed meanwhile.
 pub(crate) async fn check_unchanged(proxy: &Proxy, exchange: &mut Exchange) -> Result<(), Rejection> {
     let request = &exchange.request;
     let routes = load(proxy, exchange).await?;
-    let budgets_index = proxy.views.sessions.with_state(|state| state.changed_index(Kind::Budget));
-    let may_meter = request.route.as_ref().is_some_and(|route| routes.may_meter(route));
-    let lacks_budgets = (may_meter || request.protocol.is_metered()) && budgets_index > request.routes_index;
+    let lacks_budgets = exchange.session().zip(request.route.as_ref()).is_some_and(|(session, route)| {
+        let may_meter = routes.may_meter(route) || request.protocol.is_metered();
+        may_meter && routes.budgets.has_newer(request.routes_index, session, route)
+    });
     if lacks_budgets || !has_same_service(request, &routes) {
         return Err(changed());
     }

@@ -8,7 +8,7 @@ use crate::{
     support::{
         http::{Call, get},
         llm::{Gateway, ask::chat, exchange::Exchange, with},
-        manifest::{only, service},
+        manifest::{only, resource, service},
         until,
     },
 };
@@ -134,4 +134,50 @@ async fn a_request_that_cannot_start_over_is_refused() {
         }
     }
     assert_eq!(answers[2].status, 200);
+}
+
+#[tokio::test]
+async fn only_a_callers_own_new_budget_refuses_a_newly_marked_call() {
+    let lagging = start().await;
+    let Lagging { gateway, upstream, .. } = &lagging;
+    let marks = only(&[marking("untrusted", "true")]);
+    let models = ["ai", "capped"].map(|name| with(gateway.service(name, json!({})), json!({ "spec": marks })));
+    let budget = |name: &str, more: Value| resource("Budget", name, with(json!({ "every": "DAY", "total": 0 }), more));
+    gateway.apply(&models).await;
+    gateway
+        .apply(&[
+            service("marking", &upstream.url(), marks),
+            resource("Group", "staff", json!({})),
+            budget("first", json!({ "for": { "user": "bob" } })),
+        ])
+        .await;
+
+    let mut tokens = Vec::new();
+    for (name, groups) in [("free", vec![]), ("user", vec![]), ("key", vec![]), ("member", vec!["staff"])] {
+        let key = gateway.api.caller_of(name, json!({ "groups": groups })).await;
+        let task = gateway.api.task(&key, json!({})).await;
+        until("the task at both nodes", async || lagging.seems_unmarked(&task.token).await.then_some(())).await;
+        tokens.push(task.token);
+    }
+
+    let answers = send_behind(&lagging, async {
+        let budgets = [
+            budget("of-user", json!({ "for": { "user": "user" } })),
+            budget("of-key", json!({ "for": { "key": "key-key" } })),
+            budget("of-staff", json!({ "for": { "group": "staff" } })),
+            budget("of-service", json!({ "services": ["capped"] })),
+        ];
+        gateway.api.apply(&budgets).await;
+        for token in &tokens {
+            assert_eq!(gateway.call(get("marking", "/").token(token)).await.status, 200);
+        }
+        let calls = tokens.iter().map(|token| chat("gpt-ok").call(token));
+        calls.chain([chat("gpt-ok").at("capped").call(&tokens[0])]).collect()
+    })
+    .await;
+
+    assert_eq!(answers[0].short(), (200, ""));
+    for answer in &answers[1..] {
+        assert!(["VIEW_TOO_OLD", "BUDGET_EXCEEDED"].contains(&answer.code()), "{}", answer.text());
+    }
 }

@@ -33,6 +33,8 @@ pub struct CompiledBudget {
     pub is_shadow: bool,
     /// Whether its amounts are requests, and not dollars.
     pub counts_requests: bool,
+    /// The log index from which the routes have it in this form.
+    pub(super) revision: u64,
     pub(super) is_only_for_models: bool,
     pub(super) has_total: bool,
     pub(super) has_caps: bool,
@@ -65,7 +67,6 @@ struct Filter {
 /// Stands for the amounts of a Budget that has only a total, for one key or User.
 struct Lazy {
     row: Row,
-    revision: u64,
     total: u64,
     period: Period,
     first_warning: Option<u8>,
@@ -82,10 +83,9 @@ pub struct Outline {
 }
 
 impl Lazy {
-    fn new(row: Row, spec: &Spec, revision: u64) -> Option<Self> {
+    fn new(row: Row, spec: &Spec) -> Option<Self> {
         Some(Self {
             row,
-            revision,
             total: parse_amount(spec, &spec.total)?,
             period: token_limit::period(&as_plugin("", spec), "").ok()?,
             first_warning: spec.warn_at.iter().map(|percent| *percent as u8).min(),
@@ -108,7 +108,7 @@ impl CompiledBudget {
 
         let has_only_total = !has_caps && spec.exceptions.is_empty();
         let is_lazy = matches!(subject_kind, SubjectKind::User | SubjectKind::Key) && has_only_total;
-        let lazy = if is_lazy { Lazy::new(row, spec, revision) } else { None };
+        let lazy = if is_lazy { Lazy::new(row, spec) } else { None };
         let mut amounts = if lazy.is_some() { None } else { compile(object, revision) };
         if let Some((amounts, earlier)) = amounts.as_mut().zip(earlier.and_then(|it| it.amounts.load_full())) {
             amounts.continue_from(&earlier);
@@ -124,6 +124,7 @@ impl CompiledBudget {
             name,
             is_shadow: spec.is_shadow,
             counts_requests: counts_requests(spec),
+            revision,
             is_only_for_models: is_only_for_models(spec),
             has_total: !spec.total.is_empty(),
             has_caps,
@@ -148,7 +149,7 @@ impl CompiledBudget {
     #[cold]
     pub(super) fn cache(self: &Arc<Self>, cached_max: usize) -> Option<Arc<Amounts>> {
         let lazy = self.lazy.as_ref()?;
-        let amounts = Arc::new(compile(&lazy.row.read().object, lazy.revision)?);
+        let amounts = Arc::new(compile(&lazy.row.read().object, self.revision)?);
         self.amounts.store(Some(amounts.clone()));
 
         let mut cached = CACHED.lock();

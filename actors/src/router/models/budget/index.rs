@@ -79,6 +79,8 @@ pub struct Index {
     /// How many Budgets count requests, and how many of those count them at every Service.
     of_requests: usize,
     of_all_requests: usize,
+    /// The log index at which an administrator last changed or deleted the total of a Group or team. Another's total may count in its place.
+    total_replaced_at: u64,
     /// The Services whose requests they may have metered.
     pub(crate) metered: Filter,
 }
@@ -91,7 +93,7 @@ impl Index {
             CompiledBudget::of(row.clone(), &row.read().object, state.index(), None).map(Arc::new)
         });
 
-        let mut index = Self::default();
+        let mut index = Self { total_replaced_at: state.index(), ..Self::default() };
         budgets.into_iter().flatten().for_each(|budget| index.add(budget));
         index
     }
@@ -99,6 +101,23 @@ impl Index {
     /// Whether one is a clone of the other.
     pub fn is_same(&self, other: &Self) -> bool {
         self.by_name.ptr_eq(&other.by_name) || self.by_name.is_empty() && other.by_name.is_empty()
+    }
+
+    /// Whether routes at this log index may lack a limit that these have for the caller's requests to a Service.
+    pub fn has_newer(&self, index: u64, session: &SessionEntry, route: &Route) -> bool {
+        let service = route.reference.name.as_str();
+        let is_newer = |lists: &Lists, name: &str| {
+            lists.get(name).into_iter().flatten().any(|it| it.revision > index && it.covers_service(service))
+        };
+        let key = session.status().and_then(|status| status.credential_ref.as_ref());
+        let mut teams = session.principal.teams().map(|team| team.name).chain(route.team());
+
+        self.total_replaced_at > index
+            || key.is_some_and(|key| is_newer(&self.by_key, &key.name))
+            || is_newer(&self.by_user, &session.principal.user().name)
+            || session.user.group_names().any(|group| is_newer(&self.by_group, group))
+            || teams.any(|team| is_newer(&self.by_team, team))
+            || [service, ""].iter().any(|name| is_newer(&self.by_service, name))
     }
 
     /// The Budget with this name.
@@ -277,6 +296,10 @@ impl Index {
             let earlier = before.and_then(|_| self.by_name.remove(stored.object.name()));
             if let Some(earlier) = &earlier {
                 self.set_listed(earlier, false);
+                let is_shared = matches!(earlier.subject(), Subject::Group(_) | Subject::Team(_));
+                if is_shared && earlier.has_enforced_total() && earlier.owner().is_none() {
+                    self.total_replaced_at = new.index();
+                }
             }
 
             let budget = after.and_then(|row| CompiledBudget::of(row, &stored.object, new.index(), earlier.as_deref()));
