@@ -1,6 +1,6 @@
 //! The control plane's largest jobs, on nodes that have 512 MiB each.
 
-use std::{fs, ops::Range};
+use std::{fs, ops::Range, time::Duration};
 
 use futures_util::future::join_all;
 use octelium_api::control::{
@@ -22,12 +22,14 @@ use crate::{
         cluster::DOMAIN,
         manifest::{read, resource, secret, text},
         process::Process,
-        until,
+        until, until_within,
     },
 };
 
 /// Reservations end at 90 % of the limit.
 const PEAK_MIB_MAX: usize = 460;
+/// A debug build takes long for these jobs.
+const JOB_WITHIN: Duration = PATIENCE.saturating_mul(15);
 
 struct Node {
     member: Member,
@@ -49,19 +51,19 @@ impl Node {
     }
 
     async fn restart(&mut self, more: &[&str]) {
-        let process =
-            Process::start_by(self.group.command(), self.member.directory.path(), &arguments(more), &[]).await;
+        // A node refuses all Sessions while its views lag by more than this, as they can during such a job.
+        let flags = [&arguments(more)[..], &["--view-age-max", "10m"]].concat();
+        let process = Process::start_by(self.group.command(), self.member.directory.path(), &flags, &[]).await;
         self.member.process = Some(process.unwrap());
     }
 
-    /// A debug build takes long for these jobs.
     async fn api(&self) -> Api {
         let process = self.member.process();
         let host = format!("octelium-api.{DOMAIN}");
         let token =
             until("the root User's token", async || fs::read_to_string(self.member.data().join("root.token")).ok())
                 .await;
-        Api::anonymous_within(process.https, &process.ca_file(), &host, &host, 15 * PATIENCE).log_in(&token).await
+        Api::anonymous_within(process.https, &process.ca_file(), &host, &host, JOB_WITHIN).log_in(&token).await
     }
 
     async fn add_follower(&self) -> Self {
@@ -127,7 +129,7 @@ async fn large_configs_are_applied_resealed_and_sent_as_a_snapshot() {
     let request = PrepareRotationRequest { keys: vec![Key::Sealing.into()], ..Default::default() };
     let id = api.control().prepare_rotation(request).await.unwrap().into_inner().id;
     api.control().start_rotation(StartRotationRequest { id }).await.unwrap();
-    until("the rotation's end", async || {
+    until_within(JOB_WITHIN, "the rotation's end", async || {
         let rotation = api.control().get_rotation(GetRotationRequest {}).await.unwrap().into_inner();
         (rotation.step() == Step::Done).then_some(())
     })
@@ -149,11 +151,11 @@ async fn large_configs_are_applied_resealed_and_sent_as_a_snapshot() {
     for number in (0..6_000).take_while(|_| leader.purged().is_none()) {
         api.apply(&[secret("counter", &format!("value-{number}"))]).await;
     }
-    until("a snapshot", async || leader.purged()).await;
+    until_within(JOB_WITHIN, "a snapshot", async || leader.purged()).await;
     leader.assert_peak("replacing all, and building a snapshot", PEAK_MIB_MAX);
 
     follower.restart(&[]).await;
-    until("its installation", async || follower.purged()).await;
+    until_within(JOB_WITHIN, "its installation", async || follower.purged()).await;
     everywhere(&api, &api.apply(&[secret("counter", "the last")]).await).await;
     leader.assert_peak("sending a snapshot", 300);
     follower.assert_peak("installing a snapshot", PEAK_MIB_MAX);
