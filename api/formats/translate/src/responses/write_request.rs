@@ -65,7 +65,7 @@ pub fn write(
     }
     request.write_sampling(out, ["temperature", "top_p", "", "", "", ""], losses);
     request.write_stops(out, "stop", 0, losses);
-    if follows_litellm || !model.lacks(Feature::Reasoning) {
+    if !model.lacks(Feature::Reasoning) {
         put!(out, r#""include":["reasoning.encrypted_content"],"#);
         reasoning(out, request);
     }

@@ -93,6 +93,8 @@ fn under_the_dialect_providers_get_what_litellm_sends() {
         responses | anthropic/claude-sonnet-5 | "tools":[{"type":"web_search","external_web_access":false}] | "/tools":null | web_search
         messages | openai/gpt-4o | "max_tokens":99,"tools":[{"type":"web_search_20250305","name":"web_search"}] | "/max_output_tokens":99,"/tools":[{"type":"web_search"}] |
         messages | openai/gpt-4o | "stop_sequences":["a"] | "/stop":["a"] |
+        messages | openai/gpt-4o | "max_tokens":99 | "/max_output_tokens":99,"/include":null |
+        messages | openai/gpt-5 | "max_tokens":99 | "/include":["reasoning.encrypted_content"] |
         messages | openai-compatible/qwen3 | "max_tokens":99 | "/max_tokens":99 |
     "#;
     check(as_litellm, cases);
