@@ -46,7 +46,9 @@ impl Squid {
         );
         fs::write(&file, settings).unwrap();
         let mut command = Command::new(program);
-        let child = command.args(["-N", "-f"]).arg(file).stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        // Its shared memory is named after the service, so of two that start at once under one name, one may exit.
+        command.args(["-N", "-d", "0", "-n", &format!("test{}", address.port())]);
+        let child = command.arg("-f").arg(file).stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         until("Squid", async || TcpStream::connect(address).await.ok()).await;
         Some(Self { address, _child: child, directory })
     }
