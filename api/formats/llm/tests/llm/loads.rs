@@ -32,7 +32,13 @@ fn entry(more: Value) -> Value {
 
 #[test]
 fn a_jump_in_any_form_keeps_the_old_price_while_the_rest_applies() {
-    let old = load(&json!({ "big": entry(json!({})), "other-name": { "alias_of": "big" } }));
+    let before = json!({
+        "big": entry(json!({})),
+        "other-name": { "alias_of": "big" },
+        "tiny": entry(json!({ "input_cost_per_token": 1e-8 })),
+        "groq/small": { "input_cost_per_token": 2e-6, "output_cost_per_token": 8e-6 },
+    });
+    let old = load(&before);
     let free = entry(json!({ "input_cost_per_token": 0 }));
     let later = json!([{ "effective_at": "2020-01-01T00:00:00Z", "output_cost_per_token": 0 }]);
     for (key, new, change) in [
@@ -51,18 +57,14 @@ fn a_jump_in_any_form_keeps_the_old_price_while_the_rest_applies() {
         ("big", entry(json!({ "regional_processing_uplift_multiplier_eu": 50 })), "surcharge"),
         ("big", entry(json!({ "scheduled_pricing": later })), "output from $8 to $0"),
         ("big", entry(json!({ "litellm_provider": "groq" })), "its provider from openai to groq"),
-        ("big", json!({ "alias_of": "groq/new" }), "its provider from openai to groq"),
+        ("big", json!({ "alias_of": "groq/small" }), "its provider from openai to groq"),
         ("other-name", json!({ "alias_of": "tiny" }), "input from $2 to $0.01"),
         ("openai/big", free.clone(), "input from $2 to $0"),
         ("big-2027-01-01", free.clone(), "input from $2 to $0"),
         ("gpt-4o", free.clone(), "to $0 per million"),
     ] {
-        let mut file = json!({
-            "big": entry(json!({})),
-            "other-name": { "alias_of": "big" },
-            "tiny": entry(json!({ "input_cost_per_token": 1e-8 })),
-            "groq/new": { "input_cost_per_token": 2e-6, "output_cost_per_token": 8e-6 },
-        });
+        let mut file = before.clone();
+        file["groq/small"]["input_cost_per_token"] = 3e-6.into();
         file.as_object_mut().unwrap().remove(&key.to_lowercase());
         file[key] = new;
 
@@ -73,7 +75,9 @@ fn a_jump_in_any_form_keeps_the_old_price_while_the_rest_applies() {
         for name in ["big", "other-name", "big-2027-01-01", "gpt-4o"] {
             assert_eq!(price(&stored, "openai", name), price(&old, "openai", name), "{name} in {file}");
         }
-        assert_eq!([price(&stored, "groq", "big").is_some(), price(&stored, "groq", "new").is_some()], [false, true]);
+        assert_eq!(price(&stored, "groq", "big"), None);
+        assert_eq!(price(&stored, "groq", "small"), price(&load(&file), "groq", "small"));
+        assert_ne!(price(&stored, "groq", "small"), price(&old, "groq", "small"));
     }
 }
 
@@ -97,7 +101,7 @@ fn a_new_model_far_below_its_family_keeps_its_estimate() {
     };
     let free = json!({ "input_cost_per_token": 0, "output_cost_per_token": 0 });
     let later = json!([{ "effective_at": "2020-01-01T00:00:00Z", "output_cost_per_token": 0 }]);
-    for (new, change) in [
+    let cases = [
         (opus(free.clone()), "new and free"),
         (opus(json!({ "input_cost_per_token": 1e-8 })), "far below its family: input from"),
         (opus(json!({ "output_cost_per_token": null, "mode": "embedding" })), "output from"),
@@ -109,16 +113,25 @@ fn a_new_model_far_below_its_family_keeps_its_estimate() {
             json!({ "litellm_provider": "anthropic", "mode": "image_generation", "output_cost_per_image": 1 }),
             "input from",
         ),
-    ] {
-        let file = json!({ "big": entry(json!({})), "claude-opus-99": new, "claude-opus-98": opus(json!({})) });
-        let Holding { table, jumps, .. } = hold(&old, &file).unwrap_or_else(|| panic!("{file}"));
-        assert!(matches!(&jumps[..], [it] if it.model == "claude-opus-99" && it.change.contains(change)), "{jumps:?}");
-        let is_priced = |name| price(&table, "anthropic", name).is_some();
-        assert_eq!(["claude-opus-98", "claude-opus-99"].map(is_priced), [true, false]);
+    ];
 
-        // It waits again on the next day, but not once it is accepted.
-        assert!(hold(&table, &file).is_some() && hold(&load(&file), &file).is_none());
+    // One file has all cases, since each comparison with the families reads the whole built-in table.
+    let name = |place: usize| format!("claude-opus-9{place}");
+    let mut file = json!({ "big": entry(json!({})), "claude-opus-89": opus(json!({})) });
+    for (place, (new, _)) in cases.iter().enumerate() {
+        file[name(place)] = new.clone();
     }
+    let Holding { table, jumps, .. } = hold(&old, &file).unwrap();
+    assert_eq!(jumps.len(), cases.len(), "{jumps:?}");
+    for (place, (jump, (_, change))) in jumps.iter().zip(&cases).enumerate() {
+        assert!(jump.model == name(place) && jump.change.contains(change), "{jump:?}");
+        assert_eq!(price(&table, "anthropic", &jump.model), None);
+    }
+    assert!(price(&table, "anthropic", "claude-opus-89").is_some());
+
+    // They wait again on the next day, but not once they are accepted.
+    assert_eq!(hold(&table, &file).unwrap().jumps.len(), cases.len());
+    assert!(hold(&load(&file), &file).is_none());
 
     let image = json!({ "mode": "image_generation", "output_cost_per_image": 0.1 });
     assert!(hold(&old, &json!({ "anthropic/claude-canvas-1": image })).is_none());
