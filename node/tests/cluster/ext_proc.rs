@@ -1,6 +1,7 @@
-//! The part of `it/ext_proc.rs` that needs several nodes, a kill, a wrong clock or much time.
+//! External processors.
 
 mod faults;
+mod processing;
 
 use crate::{
     fixtures::ext_proc::{

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, clippy::large_futures, reason = "tests are the edge of their program")]
 
 mod a2a;
+mod access_matrix;
 mod affinity;
 mod applications {
     mod addresses;
@@ -41,6 +42,7 @@ mod company {
     mod zones;
 }
 mod console;
+mod delegation;
 mod doors;
 mod error_pages;
 mod events;
@@ -96,27 +98,38 @@ mod llm {
     mod budget_resources;
     mod budgets;
     mod buffers;
+    mod cache_savings;
+    mod choosing;
     mod content;
+    mod counts;
+    #[cfg(all(feature = "ext-proc", feature = "lua"))]
+    mod entrances;
+    mod estimates;
+    mod focus;
     mod full_disk;
     mod jobs;
     mod manifests;
     mod nodes;
     mod own_balances;
-    mod owned {
-        mod keys;
-    }
+    mod owned;
+    mod passed;
     mod prefixes;
+    mod prepared;
     mod price_loads;
     mod prices;
+    mod prompt_caching;
     mod queues;
     mod restarts;
     mod retirements;
     mod settlement;
     mod stopping;
     mod streams;
+    mod tool_models;
     mod translated;
     mod translated_conversations;
     mod unknown_prices;
+    mod untyped;
+    mod usage;
 }
 mod lockout;
 #[cfg(feature = "lua")]
@@ -126,11 +139,17 @@ mod lua {
 mod mcp {
     mod access;
     mod bad_servers;
+    mod changes;
     mod federation;
     mod generations;
     mod many_servers;
+    mod odd_servers;
+    mod pins;
+    mod preview;
+    mod search;
     mod sessions;
 }
+mod metering;
 mod migration {
     mod csv;
     mod dialect;
@@ -166,6 +185,7 @@ mod people {
 mod plan_changes;
 mod policy_test;
 mod process;
+mod promises;
 mod questions;
 mod quickstart_ai;
 mod regions;
@@ -194,6 +214,7 @@ mod rights {
     mod review;
     mod shares;
 }
+mod roles;
 mod rolling;
 mod rotation;
 mod safeguards {

@@ -1,7 +1,7 @@
 //! What every prompt passes before a provider gets it, in one order.
 //!
 //! Each stage is a method of [`Origin`] and names every origin, so a new one of either doesn't compile until each pair is
-//! decided. `node/tests/it/llm/entrances.txt` tests the pairs.
+//! decided. `node/tests/cluster/llm/entrances.txt` tests the pairs.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 

@@ -2,6 +2,7 @@
 
 mod checks;
 mod input;
+mod providers;
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The part of `it/llm/usage.rs` that needs a program that only `.ci/run full` installs.
+//! The part of `cluster/llm/usage.rs` that needs a program that only `.ci/run full` installs.
 
 use serde_json::json;
 

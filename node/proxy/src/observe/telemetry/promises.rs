@@ -1,4 +1,4 @@
-//! The metrics that only traffic produces keep their names, units, types and labels. `node/tests/it/promises.rs` has the others.
+//! The metrics that only traffic produces keep their names, units, types and labels. `node/tests/cluster/promises.rs` has the others.
 
 use std::{collections::BTreeSet, fs};
 

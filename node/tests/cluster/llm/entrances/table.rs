@@ -25,7 +25,7 @@ pub struct Outcomes {
 
 impl Table {
     pub fn read() -> Self {
-        let text = super::read("node/tests/it/llm/entrances.txt");
+        let text = super::read("node/tests/cluster/llm/entrances.txt");
         let mut exceptions = BTreeMap::new();
         for entry in section(&text, "exceptions") {
             let [name, outcomes, _reason, ..] = entry[..] else { panic!("{entry:?} needs an outcome and a reason") };

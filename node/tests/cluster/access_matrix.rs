@@ -1,6 +1,6 @@
 //! Who may call which method, as one golden file for gRPC, JSON and the console. A method without a row fails.
 //!
-//! A difference that is meant is accepted with `UPDATE=1 cargo test -p octelium-node --test it access_matrix`.
+//! A difference that is meant is accepted with `UPDATE=1 cargo test --workspace --test cluster access_matrix`.
 
 use std::{env, fs, time::Duration};
 
@@ -16,9 +16,9 @@ use tonic::{Code, Status};
 use crate::{
     fixtures::{
         console::support::{follow, visit},
+        people::support::browser::Browser,
         teams::key,
     },
-    people::support::browser::Browser,
     support::{
         api::Api,
         cluster::Cluster,
@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/access_matrix.txt");
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/access_matrix.txt");
 
 /// It is asked for a Service that doesn't exist, because the list of all prices takes seconds of CPU in a debug build.
 const LIST_PRICES: &str = "/octelium.control.v1.ControlService/ListPrices";
@@ -248,7 +248,7 @@ async fn every_method_is_open_to_whom_the_table_says() {
     let golden = fs::read_to_string(GOLDEN).unwrap_or_default();
     assert!(
         golden == now,
-        "the access matrix differs:\n{}\nIf that is meant: UPDATE=1 cargo test -p octelium-node --test it access_matrix",
+        "the access matrix differs:\n{}\nIf that is meant: UPDATE=1 cargo test --workspace --test cluster access_matrix",
         difference(&golden, &now)
     );
 }

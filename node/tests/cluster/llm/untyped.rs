@@ -2,12 +2,14 @@
 
 use serde_json::json;
 
-use super::assert_error;
-use crate::support::{
-    collector::assert_has,
-    llm::{
-        Gateway,
-        ask::{Format, chat, post_json},
+use crate::{
+    fixtures::llm::assert_error,
+    support::{
+        collector::assert_has,
+        llm::{
+            Gateway,
+            ask::{Format, chat, post_json},
+        },
     },
 };
 

@@ -1,4 +1,4 @@
-//! External processors.
+//! What a processor sees and changes.
 
 use std::sync::atomic::Ordering;
 
@@ -6,9 +6,8 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use self::mock::{Message, Server, Stage, field, number, set, set_with};
-pub use crate::fixtures::ext_proc::mock;
 use crate::{
-    fixtures::ext_proc::{BODY_MODES, anonymous, assert_failed, bodies, plugin, serve, start, with},
+    fixtures::ext_proc::{BODY_MODES, anonymous, assert_failed, bodies, mock, plugin, serve, start, with},
     support::{
         api::violations,
         cluster::Cluster,

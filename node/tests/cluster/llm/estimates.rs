@@ -3,9 +3,8 @@
 use octelium_api::control::{ListPricesRequest, ModelPrice};
 use serde_json::{Value, json};
 
-use super::{assert_refused, count};
 use crate::{
-    fixtures::llm::usage::report,
+    fixtures::llm::{assert_refused, count, usage::report},
     support::{
         collector::assert_has,
         llm::{

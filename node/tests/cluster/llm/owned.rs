@@ -1,13 +1,16 @@
 //! What a provider stores has an owner and a home.
 
 mod conversations;
+mod keys;
 mod routes;
 
 use serde_json::{Value, json};
 
-use super::assert_refused;
 use crate::{
-    fixtures::llm::owned::{after, answered, ask, assert_not_found, knows_secret, start},
+    fixtures::llm::{
+        assert_refused,
+        owned::{after, answered, ask, assert_not_found, knows_secret, start},
+    },
     support::{
         http::{Connection, get},
         llm::{

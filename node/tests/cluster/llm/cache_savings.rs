@@ -3,11 +3,10 @@
 use octelium_api::control::Usage;
 use serde_json::{Value, json};
 
-use super::Ctl;
 use crate::{
     fixtures::{
         console::support::{open, visit},
-        llm::usage::report,
+        llm::{Ctl, usage::report},
     },
     support::{
         llm::{

@@ -3,11 +3,13 @@
 use octelium_api::control::ApplyRequest;
 use serde_json::{Value, json};
 
-use super::{Ctl, counters};
-use crate::support::{
-    api::deletion,
-    llm::{Gateway, ask::chat, budget, with},
-    manifest,
+use crate::{
+    fixtures::llm::{Ctl, counters},
+    support::{
+        api::deletion,
+        llm::{Gateway, ask::chat, budget, with},
+        manifest,
+    },
 };
 
 /// Every request costs a dollar, and a week has four.

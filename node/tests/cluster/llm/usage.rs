@@ -2,9 +2,11 @@
 
 use serde_json::json;
 
-use super::Ctl;
 use crate::{
-    fixtures::llm::usage::{PROMPT, report},
+    fixtures::llm::{
+        Ctl,
+        usage::{PROMPT, report},
+    },
     support::{
         api::deletion,
         http::{Connection, get},

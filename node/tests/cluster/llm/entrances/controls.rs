@@ -49,7 +49,7 @@ pub enum Trace {
 
 impl Control {
     pub fn all(mocks: &Mocks) -> BTreeMap<String, Self> {
-        let text = super::read("node/tests/it/llm/entrances/controls.yaml");
+        let text = super::read("node/tests/cluster/llm/entrances/controls.yaml");
         serde_saphyr::from_str(&text.replace("$PROCESSOR", &mocks.processor.address)).unwrap()
     }
 

@@ -7,7 +7,7 @@ use url::form_urlencoded;
 
 use super::{mocks::Mocks, voice};
 use crate::{
-    people::support::{PORTAL, application, browser::Browser, manifests, person, provider::Provider},
+    fixtures::people::support::{PORTAL, application, browser::Browser, manifests, person, provider::Provider},
     support::{
         batches::calls::{create, create_inline, lines, upload},
         cluster::DOMAIN,

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Ctl, assert_refused, count};
-use crate::support::{
-    llm::{
-        Gateway,
-        ask::{Ask, Format, chat, post_json},
-        budget, with,
+use crate::{
+    fixtures::llm::{Ctl, assert_refused, count},
+    support::{
+        llm::{
+            Gateway,
+            ask::{Ask, Format, chat, post_json},
+            budget, with,
+        },
+        provider::{Provider, Usage, Vendor},
     },
-    provider::{Provider, Usage, Vendor},
 };
 
 const CLAUDE: &str = "anthropic/claude-sonnet-5";

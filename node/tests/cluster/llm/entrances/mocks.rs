@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{MARK, callers::WORD};
 use crate::{
-    ext_proc::mock::Server,
+    fixtures::ext_proc::mock::Server,
     support::{
         upstream::{Reply, Seen, Upstream, answer},
         voice,

@@ -2,14 +2,16 @@
 
 use serde_json::{Value, json};
 
-use super::{Ctl, assert_refused};
-use crate::support::{
-    llm::{
-        Gateway,
-        ask::{Ask, Format, post_json},
-        with,
+use crate::{
+    fixtures::llm::{Ctl, assert_refused},
+    support::{
+        llm::{
+            Gateway,
+            ask::{Ask, Format, post_json},
+            with,
+        },
+        manifest::resource,
     },
-    manifest::resource,
 };
 
 fn painter(model: &str) -> Value {

@@ -4,9 +4,11 @@ use std::fs;
 
 use serde_json::json;
 
-use super::Ctl;
 use crate::{
-    fixtures::llm::bills::{assert_rows, run, start},
+    fixtures::llm::{
+        Ctl,
+        bills::{assert_rows, run, start},
+    },
     support::{
         bills::prompt,
         llm::{Gateway, ask::chat},

@@ -1,4 +1,4 @@
-//! Files and batches follow each provider's rules and limits. `cluster` has their checks and charges.
+//! Files and batches follow each provider's rules and limits.
 
 use std::time::{Duration, Instant};
 

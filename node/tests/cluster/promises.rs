@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 /// The surface of the releases up to 0.7.0, one a line. `UPDATE=1` writes it: for a release alone, and never to make a change pass.
-const RELEASED: &str = "tests/it/promises.txt";
+const RELEASED: &str = "tests/cluster/promises.txt";
 
 fn is_update() -> bool {
     std::env::var_os("UPDATE").is_some()
